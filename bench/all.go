@@ -44,7 +44,7 @@ func All(ctx context.Context, cfg AllConfig) error {
 		if len(cfg.Only) > 0 && !slices.Contains(cfg.Only, name) {
 			continue
 		}
-		r, err := cfg.run(ctx, name)
+		r, err := cfg.runBenchmark(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -55,8 +55,8 @@ func All(ctx context.Context, cfg AllConfig) error {
 	return nil
 }
 
-// run runs one benchmark.
-func (cfg *AllConfig) run(ctx context.Context, name string) (*report.Report, error) {
+// runBenchmark runs one benchmark.
+func (cfg *AllConfig) runBenchmark(ctx context.Context, name string) (*report.Report, error) {
 	dir := filepath.Join(cfg.Dir, name)
 	quick := cfg.Quick
 	switch name {

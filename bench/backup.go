@@ -50,9 +50,9 @@ func (p BackupPeriods) RowsPerSecond() float64 { return float64(p.Rows) / p.Seco
 // Backup measures the cost of backups to a cluster that trains on a steady stream. It then restores the last backup at
 // another address, lets the job finish there, and compares every snapshot with the appended rows.
 func Backup(ctx context.Context, cfg BackupConfig) (*BackupResult, error) {
-	or(&cfg.Rate, 5000)
-	or(&cfg.Period, 5*time.Second)
-	or(&cfg.Pairs, 4)
+	setDefault(&cfg.Rate, 5000)
+	setDefault(&cfg.Period, 5*time.Second)
+	setDefault(&cfg.Pairs, 4)
 	if cfg.Rate < 1 || cfg.Period <= 0 || cfg.Pairs < 1 {
 		return nil, tidemill.Invalid("%d pairs of %v at %d rows/s", "give numbers above 0", cfg.Pairs, cfg.Period, cfg.Rate)
 	}
@@ -63,16 +63,16 @@ func Backup(ctx context.Context, cfg BackupConfig) (*BackupResult, error) {
 		steady: &countsSpec{batch: 64, every: "3s"},
 	}
 	var err error
-	res.Run, err = chaosWith(ctx, run, func(c *chaos, ctx context.Context, prog *progress) {
+	res.Run, err = chaosWith(ctx, run, func(c *chaos, ctx context.Context, prog *progressTracker) {
 		ctx, cancel := context.WithTimeout(ctx, run.Lasts+c.cfg.Patient)
 		defer cancel()
 		err := res.measure(ctx, c, &cfg)
 		if err == nil {
-			c.count(node.RoleStream, faultRestore)
+			c.recordFault(node.RoleStream, faultRestore)
 			res.Restored, err = c.restoreStream(ctx, true, prog)
 		}
 		if err != nil {
-			c.problem("%v", err)
+			c.recordViolation("%v", err)
 		}
 	})
 	return res, err
@@ -87,7 +87,7 @@ func (res *BackupResult) measure(ctx context.Context, c *chaos, cfg *BackupConfi
 	var took []time.Duration
 	retry.Sleep(ctx, cfg.Period/2) // let the job catch up with the rows that were appended before it started
 	for i := range 2 * cfg.Pairs {
-		rows, err := c.fleet.applied(ctx)
+		rows, err := c.fleet.appliedExamples(ctx)
 		if err != nil {
 			return err
 		}
@@ -100,7 +100,7 @@ func (res *BackupResult) measure(ctx context.Context, c *chaos, cfg *BackupConfi
 			into, took, res.Bytes = &res.With, append(took, time.Since(began)), res.Bytes+t.Bytes
 		}
 		retry.Sleep(ctx, cfg.Period-time.Since(began))
-		now, err := c.fleet.applied(ctx)
+		now, err := c.fleet.appliedExamples(ctx)
 		if err != nil {
 			return err
 		}
@@ -115,8 +115,8 @@ func (res *BackupResult) measure(ctx context.Context, c *chaos, cfg *BackupConfi
 	return nil
 }
 
-// applied returns how many examples of all jobs the only parameter server has applied.
-func (f *fleet) applied(ctx context.Context) (int64, error) {
+// appliedExamples returns how many examples of all jobs the only parameter server has applied.
+func (f *fleet) appliedExamples(ctx context.Context) (int64, error) {
 	_, info, _ := f.withRole(node.RolePS)[0].process()
 	m, err := process.Scrape(ctx, "http://"+info.HTTP+"/metrics?name[]=tidemill_ps_examples")
 	return int64(m.Sum("tidemill_ps_examples")), err

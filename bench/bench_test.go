@@ -22,8 +22,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
-	if served, _ := brokertest.Main(); served {
+	testrun.ReduceTestCost()
+	if served, _ := brokertest.RunIfServerProcess(); served {
 		return
 	}
 	// Idle HTTP connections to a bucket stay open for reuse and time out later, so they are not leaks.
@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 // is unavailable.
 func TestPlan(t *testing.T) {
 	plan := func(network, disk bool, kinds []string) []fault {
-		p := &planner{r: rand.New(rand.NewPCG(7, 3)), network: network, disk: disk, every: time.Second, kinds: kinds}
+		p := &faultPlanner{r: rand.New(rand.NewPCG(7, 3)), network: network, disk: disk, every: time.Second, kinds: kinds}
 		var out []fault
 		for range 5000 {
 			out = append(out, p.next())
@@ -105,9 +105,9 @@ func TestWriteCounts(t *testing.T) {
 // The ledger comparison accepts exact counts and rejects any deviation.
 func TestCompare(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		l := &ledger{}
+		l := &rowLedger{}
 		m := &snapshot.Manifest{Number: 3}
-		s := &state{counts: map[uint64]float32{}}
+		s := &countingParams{counts: map[uint64]float32{}}
 		next := uint64(1000)
 		for range rapid.IntRange(1, 3).Draw(t, "partitions") {
 			rows := rapid.IntRange(1, 30).Draw(t, "rows")
@@ -127,7 +127,7 @@ func TestCompare(t *testing.T) {
 			m.Cut = append(m.Cut, int64(cut))
 		}
 		m.Examples = m.Cut.Rows()
-		if err := l.compare(s, m); err != nil {
+		if err := l.compareCounts(s, m); err != nil {
 			t.Fatalf("exact counts: %v", err)
 		}
 		var ids []uint64
@@ -160,7 +160,7 @@ func TestCompare(t *testing.T) {
 		case "gone":
 			delete(s.counts, id)
 		}
-		if l.compare(s, m) == nil {
+		if l.compareCounts(s, m) == nil {
 			t.Fatalf("not found: %s of id %d", what, id)
 		}
 	})
@@ -170,18 +170,18 @@ func TestCompare(t *testing.T) {
 // server's old or freshly loaded state do not end it.
 func TestProgress(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
-	p := &progress{job: "j", applied: map[string]int64{}, waiters: map[*recovery]bool{}, changed: make(chan struct{})}
+	p := &progressTracker{job: "j", applied: map[string]int64{}, waiters: map[*pendingRecovery]bool{}, changed: make(chan struct{})}
 	asg := tidemill.Assignment{
 		Seq: 1, Generation: 1, Leader: tidemill.Member{ID: "trainer1-a"},
 		Partitions: []tidemill.Owner{{Member: "worker1-a"}}, Shards: []tidemill.Owner{{Member: "ps1-a"}, {Member: "ps2-a"}},
 	}
-	p.assigned(asg)
-	p.at("ps1", 100, at(1))
-	gone := p.members("ps2")
+	p.setAssignment(asg)
+	p.recordExamples("ps1", 100, at(1))
+	gone := p.activeMembers("ps2")
 	if len(gone) != 1 || !gone["ps2-a"] {
 		t.Fatalf("ps2 is %v", gone)
 	}
-	done, stop := p.after(at(2), gone)
+	done, stop := p.beginRecoveryWait(at(2), gone)
 	defer stop()
 	none := func(what string) {
 		t.Helper()
@@ -191,18 +191,18 @@ func TestProgress(t *testing.T) {
 		default:
 		}
 	}
-	p.at("ps1", 110, at(3))
+	p.recordExamples("ps1", 110, at(3))
 	none("a batch that was under way")
 	asg.Seq, asg.Generation, asg.Examples, asg.Shards = 2, 2, 80, []tidemill.Owner{{Member: ""}, {Member: "ps1-a"}}
-	p.assigned(asg)
-	p.at("ps1", 111, at(4))
+	p.setAssignment(asg)
+	p.recordExamples("ps1", 111, at(4))
 	none("a record without an owner")
 	asg.Seq, asg.Shards = 3, []tidemill.Owner{{Member: "ps1-a"}, {Member: "ps1-a"}}
-	p.assigned(asg)
-	p.at("ps1", 0, at(5))
-	p.at("ps1", 80, at(6))
+	p.setAssignment(asg)
+	p.recordExamples("ps1", 0, at(5))
+	p.recordExamples("ps1", 80, at(6))
 	none("the cut's state")
-	p.at("ps1", 81, at(7))
+	p.recordExamples("ps1", 81, at(7))
 	if d := <-done; d != 5*time.Second {
 		t.Errorf("trains again after %v", d)
 	}
@@ -214,17 +214,17 @@ func TestProgress(t *testing.T) {
 // The last working replica never gets a fault, and no node gets two faults at once.
 func TestTake(t *testing.T) {
 	c := &chaos{busy: map[string]bool{}, fleet: &fleet{nodes: []*fleetNode{{name: "serving1", role: node.RoleServing}, {name: "serving2", role: node.RoleServing}}}}
-	if !c.reserve("serving1", node.RoleServing) || c.reserve("serving2", node.RoleServing) || c.reserve("serving1", node.RoleServing) {
+	if !c.reserveNode("serving1", node.RoleServing) || c.reserveNode("serving2", node.RoleServing) || c.reserveNode("serving1", node.RoleServing) {
 		t.Error("both replicas are hit at once")
 	}
 	if c.reserveAll() {
 		t.Error("everybody is taken while a replica is hit")
 	}
-	c.release("serving1")
-	if !c.reserve("serving2", node.RoleServing) || !c.reserve("ps1", node.RolePS) || !c.reserve("ps2", node.RolePS) || c.reserve("ps3", node.RolePS) {
+	c.releaseNodes("serving1")
+	if !c.reserveNode("serving2", node.RoleServing) || !c.reserveNode("ps1", node.RolePS) || !c.reserveNode("ps2", node.RolePS) || c.reserveNode("ps3", node.RolePS) {
 		t.Errorf("busy are %v", c.busy)
 	}
-	if got := unpublished([]int64{1, 2, 3}, []tidemill.Champion{{Version: 1}, {Version: 3}}); !slices.Equal(got, []int64{2}) {
+	if got := unpublishedVersions([]int64{1, 2, 3}, []tidemill.Champion{{Version: 1}, {Version: 3}}); !slices.Equal(got, []int64{2}) {
 		t.Errorf("unpublished are %v", got)
 	}
 }

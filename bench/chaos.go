@@ -118,7 +118,7 @@ func spreadOf(d []time.Duration) Spread {
 
 // chaos holds the state of one run of Chaos.
 type chaos struct {
-	inject  func(*chaos, context.Context, *progress)
+	inject  func(*chaos, context.Context, *progressTracker)
 	cfg     ChaosConfig
 	fleet   *fleet
 	spec    countsSpec
@@ -128,10 +128,10 @@ type chaos struct {
 	file    string
 	began   time.Time
 	slow    []string // the subset of slowKinds that this run injects
-	load    *load
+	load    *loadGenerator
 	// companions are further jobs that run alongside the job that counts rows. A run that measures performance has
 	// none.
-	companions []companion
+	companions []sideJob
 	// replaced holds the champion records that the object store had before each restore from a backup. Only the
 	// goroutine that injects faults may access it.
 	replaced []tidemill.Champion
@@ -141,7 +141,7 @@ type chaos struct {
 	busy      map[string]bool   // nodes with a fault in progress, by name
 	cutOff    map[string]string // kind of network fault, by name of the disconnected node
 	full      bool              // true while the stream node's disk is full
-	sawFull   *launch.Child     // process that ran while the disk was full; it may exit for that reason, even later
+	sawFull   *launch.ChildNode // process that ran while the disk was full; it may exit for that reason, even later
 	faults    int               // number of faults started so far
 	res       ChaosResult
 	recovered map[string][]time.Duration
@@ -158,14 +158,14 @@ func Chaos(ctx context.Context, cfg ChaosConfig) (*ChaosResult, error) {
 }
 
 // chaosWith is like Chaos, but calls inject to inject the faults.
-func chaosWith(ctx context.Context, cfg ChaosConfig, inject func(*chaos, context.Context, *progress)) (*ChaosResult, error) {
+func chaosWith(ctx context.Context, cfg ChaosConfig, inject func(*chaos, context.Context, *progressTracker)) (*ChaosResult, error) {
 	if cfg.Binary == "" || cfg.Dir == "" {
 		return nil, tidemill.Invalid("the program or the directory is missing", "set Binary and Dir")
 	}
-	or(&cfg.Lasts, time.Minute)
-	or(&cfg.Every, 2500*time.Millisecond)
-	or(&cfg.Patient, 4*time.Minute)
-	or(&cfg.Rate, 300)
+	setDefault(&cfg.Lasts, time.Minute)
+	setDefault(&cfg.Every, 2500*time.Millisecond)
+	setDefault(&cfg.Patient, 4*time.Minute)
+	setDefault(&cfg.Rate, 300)
 	r := rand.New(rand.NewPCG(cfg.Seed, 1))
 	c := &chaos{
 		inject: inject, cfg: cfg, busy: map[string]bool{}, cutOff: map[string]string{}, recovered: map[string][]time.Duration{}, began: time.Now(),
@@ -183,7 +183,7 @@ func chaosWith(ctx context.Context, cfg ChaosConfig, inject func(*chaos, context
 	c.rows = max(1, int(cfg.Lasts.Seconds()*float64(cfg.Rate))/unit) * unit
 	c.chooseJobs(rounds)
 	if cfg.steady == nil {
-		c.companions = companions()
+		c.companions = sideJobs()
 	}
 	c.res = ChaosResult{
 		Seed: cfg.Seed, Seconds: int(cfg.Lasts.Seconds()), Staleness: c.spec.staleness, Batch: c.spec.batch, Lanes: c.spec.lanes,
@@ -245,7 +245,7 @@ func chaosWith(ctx context.Context, cfg ChaosConfig, inject func(*chaos, context
 func (c *chaos) chooseJobs(r *rand.Rand) {
 	c.jobs, c.queries = []string{c.spec.yaml()}, countsQueries(int64(c.rows))
 	switch {
-	case c.spec.edition0():
+	case c.spec.usesEdition0():
 	case r.IntN(3) == 0:
 		c.jobs, c.queries.model = append(c.jobs, c.spec.edition0YAML(servedJob)), servedJob
 	default:
@@ -253,7 +253,7 @@ func (c *chaos) chooseJobs(r *rand.Rand) {
 	}
 }
 
-func or[T comparable](v *T, def T) {
+func setDefault[T comparable](v *T, def T) {
 	var zero T
 	if *v == zero {
 		*v = def
@@ -272,8 +272,8 @@ func (c *chaos) logf(format string, args ...any) {
 	}
 }
 
-// problem records a violation, which makes the run fail.
-func (c *chaos) problem(format string, args ...any) {
+// recordViolation records a violation, which makes the run fail.
+func (c *chaos) recordViolation(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	c.logf("PROBLEM: %s", text)
 	c.mu.Lock()
@@ -290,14 +290,14 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 		return fmt.Errorf("the rows cannot be written: %w", err)
 	}
 	up, cancel := context.WithTimeout(ctx, c.cfg.Patient)
-	err := c.begin(up)
+	err := c.startCluster(up)
 	cancel()
 	if err != nil {
 		return fmt.Errorf("the cluster did not come up: %w", err)
 	}
 	all, end := context.WithCancel(ctx)
 	defer end()
-	prog, err := follow(all, c.fleet, countsJob, 200*time.Millisecond)
+	prog, err := trackProgress(all, c.fleet, countsJob, 200*time.Millisecond)
 	if err != nil {
 		return err
 	}
@@ -314,7 +314,7 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 	defer load.close()
 	c.load = load
 	up, cancel = context.WithTimeout(ctx, c.cfg.Patient)
-	err = load.answers(up)
+	err = load.awaitReplicas(up)
 	cancel()
 	if err != nil {
 		return err
@@ -325,7 +325,7 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 	asking, quiet := context.WithCancel(all)
 	var clients, watchers sync.WaitGroup
 	clients.Go(func() { load.run(asking, rand.New(rand.NewPCG(c.cfg.Seed, 2))) })
-	watchers.Go(func() { c.watch(asking) })
+	watchers.Go(func() { c.superviseProcesses(asking) })
 	c.inject(c, ctx, prog)
 	c.logf("no more faults")
 	err = c.finish(ctx, prog)
@@ -339,19 +339,19 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 	c.res.Requests, c.res.RequestsRetried, c.res.RequestsFailed, c.res.Versions = requests, retried, failed, len(versions)
 	c.res.RequestsDuringRestore = load.excusedTotal()
 	for _, p := range problems {
-		c.problem("%s", p)
+		c.recordViolation("%s", p)
 	}
 	if err != nil {
-		c.problem("%v", err)
+		c.recordViolation("%v", err)
 		return nil
 	}
 	a := prog.assignment()
 	c.res.Generations = a.Generation
-	return c.check(ctx, &a, versions)
+	return c.verifySnapshots(ctx, &a, versions)
 }
 
-// begin starts all nodes, the producer and the jobs.
-func (c *chaos) begin(ctx context.Context) error {
+// startCluster starts all nodes, the producer and the jobs.
+func (c *chaos) startCluster(ctx context.Context) error {
 	if err := c.fleet.start(ctx, c.fleet.nodes[0]); err != nil {
 		return err
 	}
@@ -375,7 +375,7 @@ func (c *chaos) submit(ctx context.Context, file, text string, flags ...string) 
 		return err
 	}
 	for {
-		_, err := c.fleet.run(ctx, append([]string{"submit", file, "--server", c.fleet.server()}, flags...)...)
+		_, err := c.fleet.runCommand(ctx, append([]string{"submit", file, "--server", c.fleet.serverAddress()}, flags...)...)
 		if err == nil {
 			return nil
 		}
@@ -413,8 +413,8 @@ func (c *chaos) produce(flags ...string) error {
 	return nil
 }
 
-// watch reports processes that exit unexpectedly and restarts them, as a supervisor would.
-func (c *chaos) watch(ctx context.Context) {
+// superviseProcesses reports processes that exit unexpectedly and restarts them, as a supervisor would.
+func (c *chaos) superviseProcesses(ctx context.Context) {
 	for retry.Sleep(ctx, 200*time.Millisecond) {
 		for _, s := range c.fleet.nodes {
 			p, _, up := s.process()
@@ -432,11 +432,11 @@ func (c *chaos) watch(ctx context.Context) {
 			if c.exitedOnFullDisk(p) {
 				c.logf("      %s ended: %s", s.name, p.Tail(1))
 			} else {
-				c.problem("%s exited unexpectedly (%v); its last output:\n%s", s.name, p.Err(), p.Tail(30))
+				c.recordViolation("%s exited unexpectedly (%v); its last output:\n%s", s.name, p.Err(), p.Tail(30))
 			}
 			s.detach()
 			if err := c.restart(ctx, s); err != nil {
-				c.problem("%v", err)
+				c.recordViolation("%v", err)
 			}
 		}
 		c.watchProducer()
@@ -462,17 +462,17 @@ func (c *chaos) watchProducer() {
 	}
 	c.logf("      the producer gave up, and is started again: %s", p.Tail(1))
 	if err := c.produce(); err != nil {
-		c.problem("cannot restart the producer: %v", err)
+		c.recordViolation("cannot restart the producer: %v", err)
 	}
 }
 
 // finish waits until the producer has appended all rows and the job has trained them, and then ends the job.
-func (c *chaos) finish(ctx context.Context, prog *progress) error {
+func (c *chaos) finish(ctx context.Context, prog *progressTracker) error {
 	if err := c.produceAll(ctx); err != nil {
 		return err
 	}
 	c.logf("all rows are acknowledged")
-	if err := prog.trained(ctx, int64(c.rows), c.cfg.Patient); err != nil {
+	if err := prog.awaitTrained(ctx, int64(c.rows), c.cfg.Patient); err != nil {
 		return err
 	}
 	if err := c.othersTrained(ctx); err != nil {
@@ -502,12 +502,12 @@ func (c *chaos) endJob(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patient)
 	defer cancel()
 	want := int64(c.rows)
-	if err := c.committed(ctx, want); err != nil {
+	if err := c.awaitFinalSnapshot(ctx, want); err != nil {
 		return err
 	}
 	c.logf("all rows are trained, and in a snapshot")
 	for {
-		_, err := c.fleet.run(ctx, "job", countsJob, "finish", "--server", c.fleet.server())
+		_, err := c.fleet.runCommand(ctx, "job", countsJob, "finish", "--server", c.fleet.serverAddress())
 		if err == nil {
 			break
 		}
@@ -516,7 +516,7 @@ func (c *chaos) endJob(ctx context.Context) error {
 		}
 	}
 	var st jobs.Status
-	out, err := c.fleet.run(ctx, "job", countsJob, "wait", "--state", tidemill.JobFinished, "--server", c.fleet.server())
+	out, err := c.fleet.runCommand(ctx, "job", countsJob, "wait", "--state", tidemill.JobFinished, "--server", c.fleet.serverAddress())
 	if err == nil {
 		err = json.Unmarshal(out, &st)
 	}
@@ -530,17 +530,17 @@ func (c *chaos) endJob(ctx context.Context) error {
 	return nil
 }
 
-// committed waits until a snapshot holds all rows. Until then, a restart of the job from its last snapshot can undo
+// awaitFinalSnapshot waits until a snapshot holds all rows. Until then, a restart of the job from its last snapshot can undo
 // rows that were already applied.
-func (c *chaos) committed(ctx context.Context, want int64) error {
+func (c *chaos) awaitFinalSnapshot(ctx context.Context, want int64) error {
 	for n := 1; ; n++ {
 		// Without new rows the next snapshot may never be due, so request a savepoint. The loop repeats a request that
 		// fails.
 		try, cancel := context.WithTimeout(ctx, 20*time.Second)
-		_, _ = c.fleet.run(try, "job", countsJob, "savepoint", fmt.Sprintf("end-%d", n), "--server", c.fleet.server())
+		_, _ = c.fleet.runCommand(try, "job", countsJob, "savepoint", fmt.Sprintf("end-%d", n), "--server", c.fleet.serverAddress())
 		cancel()
 		var st jobs.Status
-		out, err := c.fleet.run(ctx, "job", countsJob, "--server", c.fleet.server())
+		out, err := c.fleet.runCommand(ctx, "job", countsJob, "--server", c.fleet.serverAddress())
 		if err == nil {
 			err = json.Unmarshal(out, &st)
 		}
@@ -587,9 +587,9 @@ func (c *chaos) endProducer(ctx context.Context) error {
 	}
 }
 
-// check stops the cluster and compares the snapshots in its store with the rows in its stream. The argument a is the
+// verifySnapshots stops the cluster and compares the snapshots in its store with the rows in its stream. The argument a is the
 // job's record.
-func (c *chaos) check(ctx context.Context, a *tidemill.Assignment, answered []int64) error {
+func (c *chaos) verifySnapshots(ctx context.Context, a *tidemill.Assignment, answered []int64) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patient)
 	defer cancel()
 	schema, err := model.DecodeSchema(a.Schema)
@@ -609,10 +609,10 @@ func (c *chaos) check(ctx context.Context, a *tidemill.Assignment, answered []in
 	}
 	if err != nil {
 		exact = false
-		c.problem("%v", err)
+		c.recordViolation("%v", err)
 	}
 	if err := c.fleet.stopAll(ctx); err != nil {
-		c.problem("%v", err)
+		c.recordViolation("%v", err)
 	}
 	// Only one process at a time may use the store, so it is opened after the nodes have stopped.
 	var bucket *blob.Bucket
@@ -630,27 +630,27 @@ func (c *chaos) check(ctx context.Context, a *tidemill.Assignment, answered []in
 		c.res.Snapshots, c.res.SnapshotsChecked = a.snapshots, a.checked
 		if err != nil {
 			exact = false
-			c.problem("%v", err)
+			c.recordViolation("%v", err)
 		}
 		c.res.SharedRounds = a.shared
 		if a.shared == 0 && c.spec.staleness == 0 && c.spec.lanes != 1 {
-			c.problem("no round had more than one push")
+			c.recordViolation("no round had more than one push")
 		}
 	}
 	if len(c.companions) > 0 {
 		if err := c.checkSharedPages(ctx, bucket); err != nil {
 			exact = false
-			c.problem("job %s: %v", sharedJob, err)
+			c.recordViolation("job %s: %v", sharedJob, err)
 		}
 	}
 	c.res.LedgerExact = exact
 	c.logf("%d snapshots compared, row by row, with %d acknowledged rows: exact %v", c.res.SnapshotsChecked, c.rows, exact)
-	champions, err := champions(ctx, bucket, c.queries.model)
+	champions, err := readChampions(ctx, bucket, c.queries.model)
 	if err != nil {
-		c.problem("the champions cannot be read: %v", err)
+		c.recordViolation("the champions cannot be read: %v", err)
 	}
-	for _, v := range unpublished(answered, append(champions, c.replaced...)) {
-		c.problem("version %d answered requests and was never published", v)
+	for _, v := range unpublishedVersions(answered, append(champions, c.replaced...)) {
+		c.recordViolation("version %d answered requests and was never published", v)
 	}
 	return nil
 }
@@ -676,7 +676,7 @@ func (c *chaos) smallDisk(ctx context.Context) {
 
 // exitedOnFullDisk reports whether p ran while the disk was full and logged a full disk as its reason for exiting. A
 // node that cannot write drains before it exits, so the disk may have free space again by then.
-func (c *chaos) exitedOnFullDisk(p *launch.Child) bool {
+func (c *chaos) exitedOnFullDisk(p *launch.ChildNode) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return p == c.sawFull && strings.Contains(p.Tail(1), "disk is full")

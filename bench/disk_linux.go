@@ -63,7 +63,7 @@ func (d *disk) outside() string {
 // It tries again if the node has meanwhile written more than these pages, so that the disk cannot shrink.
 func (d *disk) fill(ctx context.Context) (err error) {
 	for range 20 {
-		if err = d.leave(ctx, 64<<10); err == nil {
+		if err = d.limitFreeSpace(ctx, 64<<10); err == nil {
 			break
 		}
 	}
@@ -71,10 +71,10 @@ func (d *disk) fill(ctx context.Context) (err error) {
 }
 
 // crowd leaves no free space at all. The node may write meanwhile, so that the disk cannot shrink; that is no error.
-func (d *disk) crowd(ctx context.Context) { _ = d.leave(ctx, 0) }
+func (d *disk) crowd(ctx context.Context) { _ = d.limitFreeSpace(ctx, 0) }
 
-// leave shrinks the disk to its used space and the given number of bytes.
-func (d *disk) leave(ctx context.Context, free int64) error {
+// limitFreeSpace shrinks the disk to its used space and the given number of bytes.
+func (d *disk) limitFreeSpace(ctx context.Context, free int64) error {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(d.outside(), &st); err != nil {
 		return fmt.Errorf("cannot read the disk usage: %w: %w", tidemill.ErrUnavailable, err)

@@ -60,8 +60,8 @@ func (f fault) String() string {
 	return fmt.Sprintf("%s %s for %v", f.kind, f.role, f.lasts.Round(10*time.Millisecond))
 }
 
-// planner draws random faults. The plan depends only on the seed, but the cluster's reaction depends on the machine.
-type planner struct {
+// faultPlanner draws random faults. The plan depends only on the seed, but the cluster's reaction depends on the machine.
+type faultPlanner struct {
 	r       *rand.Rand
 	network bool
 	disk    bool
@@ -111,7 +111,7 @@ func slowKindsOf(cfg *ChaosConfig, network bool) ([]string, error) {
 }
 
 // next draws the next fault.
-func (p *planner) next() fault {
+func (p *faultPlanner) next() fault {
 	f := p.draw()
 	for wait := f.wait; p.kinds != nil && !slices.Contains(p.kinds, f.kind); f.wait = wait {
 		f = p.draw()
@@ -119,7 +119,7 @@ func (p *planner) next() fault {
 	return f
 }
 
-func (p *planner) draw() fault {
+func (p *faultPlanner) draw() fault {
 	f := fault{wait: p.every/4 + time.Duration(p.r.Float64()*1.5*float64(p.every)), pick: p.r.IntN(1 << 16)}
 	if len(p.slow) > 0 && p.r.IntN(slowShare) == 0 {
 		f.role, f.kind = node.RoleStream, p.slow[p.r.IntN(len(p.slow))]
@@ -174,7 +174,7 @@ func (c *chaos) applyFault(ctx context.Context, f fault, s *fleetNode) error {
 		lasts()
 		return c.restart(ctx, s)
 	case faultLose:
-		return c.lose(ctx, f, s)
+		return c.replaceNode(ctx, f, s)
 	case faultTerm:
 		sctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 		err := s.stop(sctx)
@@ -189,13 +189,13 @@ func (c *chaos) applyFault(ctx context.Context, f fault, s *fleetNode) error {
 		lasts()
 		s.signal(syscall.SIGCONT)
 	case faultCut, faultMute, faultDeaf:
-		c.cut(s, f.kind)
+		c.disconnectNode(s, f.kind)
 		lasts()
-		c.cut(s, "")
+		c.disconnectNode(s, "")
 	case faultSlow:
-		c.fleet.net.Worsen(s.name, faultnet.Link{Delay: 20 * time.Millisecond, Loss: 0.05})
+		c.fleet.net.DegradeLink(s.name, faultnet.Link{Delay: 20 * time.Millisecond, Loss: 0.05})
 		lasts()
-		c.fleet.net.Worsen(s.name, faultnet.Link{})
+		c.fleet.net.DegradeLink(s.name, faultnet.Link{})
 	case faultReset:
 		c.fleet.net.Reset(s.name)
 	case faultFull:
@@ -214,10 +214,10 @@ func (c *chaos) applyFault(ctx context.Context, f fault, s *fleetNode) error {
 	return nil
 }
 
-// lose destroys a node and its disk, and starts an empty node in its place. The stream node is not replaced: if rows
+// replaceNode destroys a node and its disk, and starts an empty node in its place. The stream node is not replaced: if rows
 // and models are stored elsewhere, the other nodes continue without it. If the models are in a directory, a node with
 // the role store takes over that directory.
-func (c *chaos) lose(ctx context.Context, f fault, s *fleetNode) error {
+func (c *chaos) replaceNode(ctx context.Context, f fault, s *fleetNode) error {
 	s.setActive(s.role != node.RoleStream)
 	s.kill()
 	if err := os.RemoveAll(c.fleet.dataDir(s.name)); err != nil {
@@ -275,7 +275,7 @@ func (c *chaos) fillDisk(ctx context.Context, f fault, s *fleetNode) error {
 			}
 		}
 		wait, stop := context.WithTimeout(undo, 500*time.Millisecond)
-		if err := c.fleet.ready(wait, s); err == nil {
+		if err := c.fleet.awaitReady(wait, s); err == nil {
 			retry.Sleep(wait, 500*time.Millisecond)
 		} else if undo.Err() != nil {
 			stop()
@@ -292,8 +292,8 @@ func (c *chaos) setFull(full bool) {
 	c.full = full
 }
 
-// cut disconnects a node with the given kind of network fault. An empty kind reconnects it.
-func (c *chaos) cut(s *fleetNode, kind string) {
+// disconnectNode disconnects a node with the given kind of network fault. An empty kind reconnects it.
+func (c *chaos) disconnectNode(s *fleetNode, kind string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if kind != "" {
@@ -310,8 +310,8 @@ func (c *chaos) cut(s *fleetNode, kind string) {
 		net.Join()
 		return
 	}
-	net.Mute(by[faultMute]...)
-	net.Deafen(by[faultDeaf]...)
+	net.BlockOutgoing(by[faultMute]...)
+	net.BlockIncoming(by[faultDeaf]...)
 	net.Cut(by[faultCut]...)
 }
 

@@ -49,10 +49,10 @@ type fleetNode struct {
 	stream, grpc faultnet.Port
 
 	mu   sync.Mutex
-	proc *launch.Child // current process; nil if none is running
-	info node.Info     // addresses reported by the last process that became ready
-	up   bool          // true if the process became ready and has not been stopped since
-	idle bool          // true if the node should not run at present
+	proc *launch.ChildNode // current process; nil if none is running
+	info node.Info         // addresses reported by the last process that became ready
+	up   bool              // true if the process became ready and has not been stopped since
+	idle bool              // true if the node should not run at present
 	logs *os.File
 }
 
@@ -61,7 +61,7 @@ type fleetNode struct {
 // processes communicate through a fault-injecting network. The caller must close the fleet.
 func newFleet(binary, dir string, seed uint64, counts map[string]int, broken bool) (*fleet, error) {
 	f := &fleet{binary: binary, dir: dir}
-	defer f.release()
+	defer f.releasePorts()
 	var err error
 	if broken && faultnet.Available() {
 		if f.net, err = faultnet.New(seed); err != nil {
@@ -138,8 +138,8 @@ func (f *fleet) freePort() (faultnet.Port, error) {
 	return faultnet.Port{}, fmt.Errorf("no free port: %w: %w", tidemill.ErrUnavailable, err)
 }
 
-// release frees the ports for the processes.
-func (f *fleet) release() {
+// releasePorts frees the ports for the processes.
+func (f *fleet) releasePorts() {
 	for _, l := range f.reserved {
 		_ = l.Close() // a close error does not matter, because the listener has no connections
 	}
@@ -153,7 +153,7 @@ func (f *fleet) start(ctx context.Context, s *fleetNode) error {
 	if err := f.launch(s); err != nil {
 		return err
 	}
-	return f.ready(ctx, s)
+	return f.awaitReady(ctx, s)
 }
 
 // launch starts a node's process. Any flags are appended to its usual command line.
@@ -174,10 +174,10 @@ func (f *fleet) launch(s *fleetNode, flags ...string) error {
 	if s.role == node.RoleWorker && f.slots > 0 {
 		args = append(args, "--slots", strconv.Itoa(f.slots))
 	}
-	if to := f.joins(s); len(to) > 0 {
+	if to := f.gossipSeeds(s); len(to) > 0 {
 		args = append(args, "--join", strings.Join(to, ","))
 	}
-	if f.store != "" && (f.shared() || s.role == node.RoleStream || s.role == node.RoleStore) {
+	if f.store != "" && (f.hasDirectStore() || s.role == node.RoleStream || s.role == node.RoleStore) {
 		args = append(args, "--store", f.store)
 	}
 	c := launch.Command{Program: f.binary, DataDir: f.dataDir(s.name), Flags: append(args, flags...), Name: s.name, Logs: s.logs}
@@ -200,12 +200,12 @@ func (f *fleet) launch(s *fleetNode, flags ...string) error {
 	return nil
 }
 
-// shared reports whether all processes access the object store directly.
-func (f *fleet) shared() bool { return f.store != "" && !strings.HasPrefix(f.store, "file:") }
+// hasDirectStore reports whether all processes access the object store directly.
+func (f *fleet) hasDirectStore() bool { return f.store != "" && !strings.HasPrefix(f.store, "file:") }
 
-// joins returns the gossip addresses that a node joins: the stream node's address, or the trainers' addresses once the
+// gossipSeeds returns the gossip addresses that a node joins: the stream node's address, or the trainers' addresses once the
 // stream node is permanently lost.
-func (f *fleet) joins(s *fleetNode) []string {
+func (f *fleet) gossipSeeds(s *fleetNode) []string {
 	if s == f.nodes[0] {
 		return nil
 	}
@@ -234,8 +234,8 @@ func (s *fleetNode) setActive(yes bool) {
 	s.idle = !yes
 }
 
-// ready waits until a node's process reports that it is ready.
-func (f *fleet) ready(ctx context.Context, s *fleetNode) error {
+// awaitReady waits until a node's process reports that it is ready.
+func (f *fleet) awaitReady(ctx context.Context, s *fleetNode) error {
 	s.mu.Lock()
 	p := s.proc
 	s.mu.Unlock()
@@ -254,14 +254,14 @@ func (f *fleet) ready(ctx context.Context, s *fleetNode) error {
 }
 
 // process returns the node's current process, its addresses, and whether it is up.
-func (s *fleetNode) process() (*launch.Child, node.Info, bool) {
+func (s *fleetNode) process() (*launch.ChildNode, node.Info, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.proc, s.info, s.up
 }
 
 // detach marks the node as down and returns its process, which the caller is about to end.
-func (s *fleetNode) detach() *launch.Child {
+func (s *fleetNode) detach() *launch.ChildNode {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := s.proc
@@ -292,10 +292,10 @@ func (s *fleetNode) signal(sig syscall.Signal) {
 }
 
 // cpu returns the CPU seconds that all processes have used so far, or 0 if that is unknown.
-func (f *fleet) cpu() float64 { return sumOf(f.pids(), cpuSecondsOf) }
+func (f *fleet) cpu() float64 { return sumOverProcesses(f.pids(), cpuSecondsOf) }
 
-// sumOf calls the given function for each process id and returns the sum of the results.
-func sumOf[T int64 | float64](pids []int, figure func(pid int) T) (sum T) {
+// sumOverProcesses calls the given function for each process id and returns the sum of the results.
+func sumOverProcesses[T int64 | float64](pids []int, figure func(pid int) T) (sum T) {
 	for _, pid := range pids {
 		sum += figure(pid)
 	}
@@ -321,8 +321,8 @@ func (f *fleet) streamURL() string {
 	return "nats://" + f.nodes[0].stream.Inside
 }
 
-// server returns the address to pass to commands as --server.
-func (f *fleet) server() string {
+// serverAddress returns the address to pass to commands as --server.
+func (f *fleet) serverAddress() string {
 	for _, s := range f.nodes {
 		if _, _, up := s.process(); up && s.role == node.RoleTrainer {
 			return s.rpc.Inside
@@ -359,7 +359,7 @@ func (f *fleet) startAll(ctx context.Context) error {
 		begun = append(begun, s)
 	}
 	for _, s := range begun {
-		if err := f.ready(ctx, s); err != nil {
+		if err := f.awaitReady(ctx, s); err != nil {
 			return err
 		}
 	}
@@ -378,8 +378,8 @@ func (f *fleet) stopAll(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// run runs a tidemill command with --json and returns its output.
-func (f *fleet) run(ctx context.Context, args ...string) ([]byte, error) {
+// runCommand runs a tidemill command with --json and returns its output.
+func (f *fleet) runCommand(ctx context.Context, args ...string) ([]byte, error) {
 	return process.Run(ctx, f.binary, append(args, "--json")...)
 }
 

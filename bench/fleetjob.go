@@ -43,7 +43,7 @@ func (f *fleet) prepareJob(ctx context.Context, seed uint64, rows int64, partiti
 	if err := f.produce(ctx, seed, rows, partitions); err != nil {
 		return nil, err
 	}
-	conn, err := rpc.Dial(f.server(), rpc.ClientConfig{Protocols: node.DefaultProtocols(), WaitForReady: true})
+	conn, err := rpc.Dial(f.serverAddress(), rpc.ClientConfig{Protocols: node.DefaultProtocols(), WaitForReady: true})
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func (f *fleet) produce(ctx context.Context, seed uint64, rows int64, partitions
 		return err
 	}
 	defer closeTopic()
-	chunk := chunkOf(rows, partitions)
+	chunk := rowsPerAppend(rows, partitions)
 	for k, first := 0, int64(0); first < rows; k, first = k+1, first+chunk {
 		rec := clicks.Batch(first, int(min(chunk, rows-first)))
 		_, err := topic.Append(ctx, k%partitions, rec, fmt.Sprintf("bench/%d", k+1))
@@ -137,8 +137,8 @@ func (j *fleetJob) awaitEnd(ctx context.Context) (st jobs.Status, seconds float6
 	return st, seconds, nil
 }
 
-// trained returns the rows that the workers have trained. It reads their metrics, which causes no traffic between the nodes.
-func (j *fleetJob) trained(ctx context.Context) (rows int64, err error) {
+// trainedRows returns the rows that the workers have trained. It reads their metrics, which causes no traffic between the nodes.
+func (j *fleetJob) trainedRows(ctx context.Context) (rows int64, err error) {
 	for _, s := range j.fleet.withRole(node.RoleWorker) {
 		_, info, _ := s.process()
 		m, err := process.Scrape(ctx, "http://"+info.HTTP+"/metrics")

@@ -71,17 +71,17 @@ func (f *FreshnessRow) name() string {
 // Freshness measures the delay until an event is reflected in the serving model. It also measures the benefit of a
 // short delay: the quality of predictions on a drifting stream, for several publishing intervals.
 func Freshness(ctx context.Context, cfg FreshnessConfig) (*report.Report, error) {
-	if err := cfg.complete(); err != nil {
+	if err := cfg.applyDefaults(); err != nil {
 		return nil, err
 	}
 	r := report.New("freshness", fmt.Sprintf("Delay from an event until the serving model reflects it, and prediction quality by publishing interval on drifting clicks (%.0f %% of the effects drift, with a period of %d s of stream time).",
 		100*cfg.Drift, cfg.Period/cfg.StreamRate))
-	delay, err := cfg.delays(ctx, r)
+	delay, err := cfg.measureDelays(ctx, r)
 	if err != nil {
 		return nil, fmt.Errorf("freshness: %w", err)
 	}
 	cfg.logf(r, "an event is served after %.2f s", delay)
-	table, err := cfg.table(ctx, r, delay)
+	table, err := cfg.computeTable(ctx, r, delay)
 	if err != nil {
 		return nil, fmt.Errorf("freshness: %w", err)
 	}
@@ -89,23 +89,23 @@ func Freshness(ctx context.Context, cfg FreshnessConfig) (*report.Report, error)
 		r.Add(row.name(), cfg.Rows-cfg.warmUpRows(), map[string]float64{"AUC": row.AUC, "logloss": row.LogLoss, "versions": float64(row.Versions), "age-s": row.Age})
 	}
 	rest := cfg.Rows - cfg.warmUpRows()
-	r.Add("best-possible", rest, map[string]float64{"AUC": cfg.clicks().BestAUC(cfg.warmUpRows(), int(rest))})
+	r.Add("best-possible", rest, map[string]float64{"AUC": cfg.clickWorkload().BestAUC(cfg.warmUpRows(), int(rest))})
 	r.Plots = append(r.Plots, cfg.plot(table))
 	r.Note(fmt.Sprintf("The table uses simulated time: %d rows stand for one second. Versions are real snapshots of one job. The version that answers a row is computed from the interval, the label delay and the measured delay of %.2f s from a cut to serving. The rows of the first %d s are warm-up and are not scored; \"never\" keeps the version from the end of the warm-up.",
 		cfg.StreamRate, delay, cfg.warmUpRows()/cfg.StreamRate))
 	return r.Done(), nil
 }
 
-func (cfg *FreshnessConfig) complete() error {
-	or(&cfg.Drift, 0.9)
-	or(&cfg.Period, 1_000_000)
-	or(&cfg.Lasts, 20*time.Second)
-	or(&cfg.Rate, 5000)
-	or(&cfg.Partitions, 1)
-	or(&cfg.Rows, 1_200_000)
-	or(&cfg.StreamRate, 1000)
-	or(&cfg.Kills, 4)
-	or(&cfg.KillEvery, time.Minute)
+func (cfg *FreshnessConfig) applyDefaults() error {
+	setDefault(&cfg.Drift, 0.9)
+	setDefault(&cfg.Period, 1_000_000)
+	setDefault(&cfg.Lasts, 20*time.Second)
+	setDefault(&cfg.Rate, 5000)
+	setDefault(&cfg.Partitions, 1)
+	setDefault(&cfg.Rows, 1_200_000)
+	setDefault(&cfg.StreamRate, 1000)
+	setDefault(&cfg.Kills, 4)
+	setDefault(&cfg.KillEvery, time.Minute)
 	if len(cfg.Intervals) == 0 {
 		cfg.Intervals = []time.Duration{time.Second, 10 * time.Second, time.Minute, 10 * time.Minute}
 	}
@@ -131,21 +131,21 @@ func (cfg *FreshnessConfig) complete() error {
 			return tidemill.Invalid("the label delay is negative: labels would arrive %v before their events", "give 0 or more", -d)
 		}
 	}
-	if cfg.base() < 1 {
+	if cfg.shortestIntervalRows() < 1 {
 		return tidemill.Invalid("an interval of %v at %d rows per second contains no row", "give more rows per second", base, cfg.StreamRate)
 	}
 	return nil
 }
 
-// base returns the number of rows that arrive in the shortest interval between versions.
-func (cfg *FreshnessConfig) base() int64 {
+// shortestIntervalRows returns the number of rows that arrive in the shortest interval between versions.
+func (cfg *FreshnessConfig) shortestIntervalRows() int64 {
 	return int64(cfg.Intervals[0].Seconds() * float64(cfg.StreamRate))
 }
 
 // warmUpRows returns the number of initial rows that are trained but not scored.
 func (cfg *FreshnessConfig) warmUpRows() int64 { return cfg.Rows / 5 }
 
-func (cfg *FreshnessConfig) clicks() *workload.Clicks {
+func (cfg *FreshnessConfig) clickWorkload() *workload.Clicks {
 	return &workload.Clicks{Seed: cfg.Seed, Drift: cfg.Drift, Period: cfg.Period}
 }
 
@@ -155,16 +155,16 @@ func (cfg *FreshnessConfig) logf(r *report.Report, format string, args ...any) {
 	}
 }
 
-// delays trains and serves a stream in real time, and measures the delay from the append of an event until the serving
+// measureDelays trains and serves a stream in real time, and measures the delay from the append of an event until the serving
 // model reflects it. It reports the delay for every event, and for the newest event in each update of the serving
 // model. It returns the median delay of those newest events, in seconds.
-func (cfg *FreshnessConfig) delays(ctx context.Context, r *report.Report) (float64, error) {
+func (cfg *FreshnessConfig) measureDelays(ctx context.Context, r *report.Report) (float64, error) {
 	dir, err := os.MkdirTemp(cfg.Dir, "freshness-")
 	if err != nil {
 		return 0, err
 	}
 	defer os.RemoveAll(dir)
-	clicks := cfg.clicks()
+	clicks := cfg.clickWorkload()
 	type stamp struct {
 		next int64 // all rows below this offset had been appended by the stamp's time
 		at   time.Time
@@ -205,7 +205,7 @@ func (cfg *FreshnessConfig) delays(ctx context.Context, r *report.Report) (float
 		}
 		wait, cancel := context.WithTimeout(ctx, lastServeTimeout)
 		defer cancel()
-		_ = s.until(wait, stamps[len(stamps)-1].next) // rows that are still not served get the timeout as their delay
+		_ = s.awaitServedOffset(wait, stamps[len(stamps)-1].next) // rows that are still not served get the timeout as their delay
 		live, _ = s.events()
 		return ctx.Err()
 	})
@@ -234,8 +234,8 @@ func (cfg *FreshnessConfig) delays(ctx context.Context, r *report.Report) (float
 			newest = append(newest, e.at.Sub(stamps[k].at).Seconds())
 		}
 	}
-	r.Add("delay=every-event", int64(len(all)), seconds(all))
-	r.Add("delay=newest-event", int64(len(newest)), seconds(newest))
+	r.Add("delay=every-event", int64(len(all)), delayPercentiles(all))
+	r.Add("delay=newest-event", int64(len(newest)), delayPercentiles(newest))
 	r.Note(fmt.Sprintf("Delays run from the append of an event until the serving model reflects it, at %d rows per second into %d partitions. every-event covers all events; %d of them were not served within %v of the last append. newest-event covers the newest event in each of %d updates of the serving model.",
 		cfg.Rate, cfg.Partitions, unserved, lastServeTimeout, len(newest)))
 	if len(newest) == 0 {
@@ -250,8 +250,8 @@ const (
 	lastServeTimeout  = 10 * time.Second // longest wait for the last events to be served
 )
 
-// seconds returns the median, 90th and 99th percentiles and maximum of delays given in seconds.
-func seconds(v []float64) map[string]float64 {
+// delayPercentiles returns the median, 90th and 99th percentiles and maximum of delays given in seconds.
+func delayPercentiles(v []float64) map[string]float64 {
 	return map[string]float64{"p50-s": report.Median(v), "p90-s": report.Quantile(v, 0.9), "p99-s": report.Quantile(v, 0.99), "max-s": report.Quantile(v, 1)}
 }
 

@@ -53,7 +53,7 @@ func Gate(ctx context.Context, cfg GateConfig) ([]GateResult, error) {
 		cfg.Candidates = 1000
 	}
 	cfg.Gate.Margin = cmp.Or(cfg.Gate.Margin, 0.01)
-	streams, err := chosen(cfg.Streams)
+	streams, err := selectGateStreams(cfg.Streams)
 	if err != nil {
 		return nil, err
 	}
@@ -66,17 +66,17 @@ func Gate(ctx context.Context, cfg GateConfig) ([]GateResult, error) {
 		g.Go(func() error {
 			s := &streams[i]
 			n := min(cfg.Candidates, max(150, gateEffort/s.rows))
-			flaw, published := s.strength(cfg.Gate.Margin), 0
+			flaw, published := s.findFlawStrength(cfg.Gate.Margin), 0
 			for c := range n {
-				if s.trial(ctx, cfg, flaw, c, false) > 0 {
+				if s.simulateCandidate(ctx, cfg, flaw, c, false) > 0 {
 					published++
 				}
 			}
-			flaw = s.strength(gateBetter)
+			flaw = s.findFlawStrength(gateBetter)
 			var rows []int
 			better := min(gateBetterCandidates, cfg.Candidates)
 			for c := range better {
-				if t := s.trial(ctx, cfg, flaw, c, true); t > 0 {
+				if t := s.simulateCandidate(ctx, cfg, flaw, c, true); t > 0 {
 					rows = append(rows, t)
 				}
 			}
@@ -91,7 +91,7 @@ func Gate(ctx context.Context, cfg GateConfig) ([]GateResult, error) {
 	return results, g.Wait()
 }
 
-func chosen(names []string) ([]gateStream, error) {
+func selectGateStreams(names []string) ([]gateStream, error) {
 	all := gateStreams()
 	if len(names) == 0 {
 		return all, nil
@@ -111,10 +111,10 @@ func chosen(names []string) ([]gateStream, error) {
 	return out, nil
 }
 
-// trial simulates the gate on one candidate. It returns the number of rows after which the candidate is published, or 0
+// simulateCandidate simulates the gate on one candidate. It returns the number of rows after which the candidate is published, or 0
 // if it is not published. The argument good selects the candidate: the stream's good model if true, and its flawed
 // model otherwise.
-func (s *gateStream) trial(ctx context.Context, cfg GateConfig, flaw float64, number int, good bool) int {
+func (s *gateStream) simulateCandidate(ctx context.Context, cfg GateConfig, flaw float64, number int, good bool) int {
 	if ctx.Err() != nil {
 		return 0
 	}

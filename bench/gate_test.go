@@ -13,7 +13,7 @@ import (
 // The gate publishes a candidate that is better by a fifth after about the number of rows stated in its design. The
 // results are reproducible.
 func TestGate(t *testing.T) {
-	testrun.Slow(t, "many streams are simulated")
+	testrun.SkipUnlessSlow(t, "many streams are simulated")
 	designed := map[string]int{"10%": 1008, "1%": 4224, "10% weighted": 1792, "revenue": 1008, "attacks": 0}
 	cfg := GateConfig{Candidates: 15, Seed: 7, Gate: tidemill.GateSpec{Alpha: 0.01}, Streams: slices.Sorted(maps.Keys(designed))}
 	results, err := Gate(t.Context(), cfg)

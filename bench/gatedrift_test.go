@@ -15,7 +15,7 @@ import (
 // Stationary streams raise at most one drift alarm per 100,000 rows, even with long-lasting errors and bursts of
 // labels.
 func TestStationaryStreamsRaiseNoAlarm(t *testing.T) {
-	testrun.Slow(t, "it simulates millions of rows")
+	testrun.SkipUnlessSlow(t, "it simulates millions of rows")
 	const rows, each = 100_000, 3
 	schema := arrow.NewSchema([]arrow.Field{{Name: "event", Type: arrow.FixedWidthTypes.Boolean}}, nil)
 	all := 0

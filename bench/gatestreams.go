@@ -7,9 +7,9 @@ import (
 
 // This file simulates streams for comparing two models whose true losses are known.
 
-// A pair is a function that draws one simulated row. It returns the losses of the good and the bad model, and whether
+// A rowSampler is a function that draws one simulated row. It returns the losses of the good and the bad model, and whether
 // the label differs from the most common one.
-type pair func() (good, bad float64, event bool)
+type rowSampler func() (good, bad float64, event bool)
 
 // gateStream simulates the losses of two models: a good one, and a bad one with a flaw of a given strength. If its
 // generator is created with truth set to true, it returns the expected losses given the features, with the same noise
@@ -17,7 +17,7 @@ type pair func() (good, bad float64, event bool)
 type gateStream struct {
 	name string
 	rows int // number of rows after which an undecided candidate is abandoned
-	make func(r *rand.Rand, s float64, truth bool) pair
+	make func(r *rand.Rand, s float64, truth bool) rowSampler
 }
 
 func gateStreams() []gateStream {
@@ -57,7 +57,7 @@ func logLosses(r *rand.Rand, t, g, w float64, truth bool) (float64, float64, boo
 // clickStream returns a stream with binary labels. The bad model's probabilities are too low, or too high if sign is
 // -1. If slow is not 0, each model has its own autocorrelated error, which persists for about slow rows.
 func clickStream(name string, rows int, base, sign, slow float64) gateStream {
-	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) pair {
+	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowSampler {
 		keep, size := 0.0, 0.2
 		if slow > 0 {
 			keep, size = math.Exp(-1/slow), 0.5
@@ -80,7 +80,7 @@ func clickStream(name string, rows int, base, sign, slow float64) gateStream {
 // attackStream returns a stream with bursts of about 200 rows. Each burst is one attack, and each model's skill at
 // detecting it is random.
 func attackStream(name string, rows int) gateStream {
-	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) pair {
+	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowSampler {
 		in := false
 		var a, b float64
 		return func() (float64, float64, bool) {
@@ -112,7 +112,7 @@ func revenueStream(name string, rows int, sigma, sign, huber float64) gateStream
 		}
 		return e * e / 2
 	}
-	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) pair {
+	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowSampler {
 		return func() (float64, float64, bool) {
 			x := math.Exp(4 + 0.5*r.NormFloat64())
 			m := 0.05 * x * math.Exp(sigma*sigma/2)
@@ -140,7 +140,7 @@ func revenueStream(name string, rows int, sigma, sign, huber float64) gateStream
 
 // amountStream returns a regression stream with labels of the given scale and normally distributed errors.
 func amountStream(name string, rows int, scale float64) gateStream {
-	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) pair {
+	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowSampler {
 		q := scale * scale / 2
 		return func() (float64, float64, bool) {
 			if truth {
@@ -156,7 +156,7 @@ func amountStream(name string, rows int, scale float64) gateStream {
 // the three rarest classes.
 func classStream(name string, rows int) gateStream {
 	share := [5]float64{0.6, 0.25, 0.1, 0.04, 0.01}
-	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) pair {
+	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowSampler {
 		return func() (good, bad float64, event bool) {
 			var p, g, w [5]float64
 			var all, zg, zw float64
@@ -192,7 +192,7 @@ func classStream(name string, rows int) gateStream {
 
 // withWeights gives the rows of s widely varying, lognormal weights.
 func withWeights(name string, s gateStream) gateStream {
-	return gateStream{name, s.rows, func(r *rand.Rand, x float64, truth bool) pair {
+	return gateStream{name, s.rows, func(r *rand.Rand, x float64, truth bool) rowSampler {
 		next := s.make(r, x, truth)
 		return func() (float64, float64, bool) {
 			g, w, event := next()
@@ -205,8 +205,8 @@ func withWeights(name string, s gateStream) gateStream {
 	}}
 }
 
-// strength finds the flaw strength at which the bad model's true mean loss is 1+gap times that of the good model.
-func (s *gateStream) strength(gap float64) float64 {
+// findFlawStrength finds the flaw strength at which the bad model's true mean loss is 1+gap times that of the good model.
+func (s *gateStream) findFlawStrength(gap float64) float64 {
 	ratio := func(x float64) float64 {
 		next := s.make(rand.New(rand.NewPCG(1, 1)), x, true)
 		var a, b float64

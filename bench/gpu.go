@@ -46,9 +46,9 @@ func gpuModels() []gpuModel {
 // For each model it reports the rows per second and an upper bound. The bound assumes that uploads, downloads and
 // kernels overlap fully, so that only the slowest of them takes time.
 func GPU(ctx context.Context, cfg GPUConfig) (*report.Report, error) {
-	or(&cfg.Least, 100*time.Millisecond)
-	or(&cfg.Batch, 8192)
-	or(&cfg.Steppers, 3)
+	setDefault(&cfg.Least, 100*time.Millisecond)
+	setDefault(&cfg.Batch, 8192)
+	setDefault(&cfg.Steppers, 3)
 	cfg.Runs = orRuns(cfg.Runs)
 	d := cuda.Driver()
 	if d.Err != nil {
@@ -99,11 +99,11 @@ func (cfg *GPUConfig) measure(r *report.Report, m gpuModel) error {
 		return w.st.Err()
 	}
 	// Time the copies and the kernels while only one batch is computed at a time.
-	times, err := cuda.Timed(works[0].st)
+	times, err := cuda.EnableTiming(works[0].st)
 	if err != nil {
 		return err
 	}
-	var best cuda.Times
+	var best cuda.PhaseTimes
 	for i := range 5 {
 		if err := step(&works[0]); err != nil {
 			return err
@@ -161,7 +161,7 @@ func gpuBatch(m engine.Model, seed uint64, n, fields, width int) (*engine.Inputs
 	in.N = n
 	for range n {
 		for f := range fields {
-			in.IDs = append(in.IDs, id(uint64(f)<<32|ids.rank(r)))
+			in.IDs = append(in.IDs, idForRank(uint64(f)<<32|ids.drawRank(r)))
 			in.Offsets = append(in.Offsets, int32(len(in.IDs)))
 		}
 		for range width {

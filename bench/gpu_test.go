@@ -15,7 +15,7 @@ import (
 // A job over clicks trains end to end on a GPU. Two runs give identical bits, and the quality matches training on the
 // CPU. With device: auto, a model this small stays on the CPU.
 func TestTrainOnAGPU(t *testing.T) {
-	testrun.Slow(t, "it trains four jobs, two of them on the stand-in for a GPU")
+	testrun.SkipUnlessSlow(t, "it trains four jobs, two of them on the stand-in for a GPU")
 	cudatest.Use(t)
 	cfg := TrainConfig{Dir: t.TempDir(), Rows: 1500, Seed: 3, Partitions: 2, Slots: 2}
 	train := func(device string) *TrainResult {

@@ -68,9 +68,9 @@ const (
 // Idle starts a node that serves models and runs jobs, waits until it has no work left, and measures its CPU and memory
 // use.
 func Idle(ctx context.Context, cfg IdleConfig) (*IdleResult, error) {
-	or(&cfg.Architecture, tidemill.Logistic)
-	or(&cfg.Rows, 2000)
-	or(&cfg.Lasts, 30*time.Second)
+	setDefault(&cfg.Architecture, tidemill.Logistic)
+	setDefault(&cfg.Rows, 2000)
+	setDefault(&cfg.Lasts, 30*time.Second)
 	if cfg.Models < 1 || cfg.Jobs < 0 || cfg.Jobs > cfg.Models || cfg.Rows < 1 || cfg.Lasts <= 0 {
 		return nil, tidemill.Invalid("%d models, %d jobs, %d rows and a duration of %v", "give at least one model, no more jobs than models, and time and rows above 0",
 			cfg.Models, cfg.Jobs, cfg.Rows, cfg.Lasts)
@@ -83,15 +83,15 @@ func Idle(ctx context.Context, cfg IdleConfig) (*IdleResult, error) {
 	}
 	var live liveModels
 	res := &IdleResult{Models: cfg.Models, Jobs: cfg.Jobs}
-	err := launch.With(ctx, node.Config{
+	err := launch.WithNode(ctx, node.Config{
 		DataDir: cfg.Dir, Roles: node.AllRoles(),
 		Serving: serving.Events{OnLive: func(model string, _ int64, _ tidemill.Cut, _ time.Time) { live.add(model) }},
-	}, func(ctx context.Context, n *launch.Local) error {
+	}, func(ctx context.Context, n *launch.LocalNode) error {
 		res.EmptyBytes = restingBytes()
-		if err := cfg.serve(ctx, n); err != nil {
+		if err := cfg.publishModels(ctx, n); err != nil {
 			return err
 		}
-		if err := live.await(ctx, cfg.Models-cfg.Jobs); err != nil {
+		if err := live.awaitCount(ctx, cfg.Models-cfg.Jobs); err != nil {
 			return err
 		}
 		res.ServingBytes = restingBytes()
@@ -115,7 +115,7 @@ func Idle(ctx context.Context, cfg IdleConfig) (*IdleResult, error) {
 		res.Bytes = restingBytes()
 		res.BytesPerModel = float64(res.Bytes-res.EmptyBytes) / float64(cfg.Models)
 		res.Goroutines = runtime.NumGoroutine()
-		return cfg.measure(ctx, res)
+		return cfg.measureCPU(ctx, res)
 	})
 	if err != nil {
 		return nil, err
@@ -123,8 +123,8 @@ func Idle(ctx context.Context, cfg IdleConfig) (*IdleResult, error) {
 	return res, nil
 }
 
-// measure stores the process's CPU use in res and writes the profiles.
-func (cfg *IdleConfig) measure(ctx context.Context, res *IdleResult) error {
+// measureCPU stores the process's CPU use in res and writes the profiles.
+func (cfg *IdleConfig) measureCPU(ctx context.Context, res *IdleResult) error {
 	if cfg.Memory != nil {
 		if err := pprof.Lookup("heap").WriteTo(cfg.Memory, 0); err != nil {
 			return fmt.Errorf("memory profile: %w", err)
@@ -144,7 +144,7 @@ func (cfg *IdleConfig) measure(ctx context.Context, res *IdleResult) error {
 
 // cpuShare returns the fraction of one core that this process uses during the given time.
 func cpuShare(ctx context.Context, lasts time.Duration) (float64, error) {
-	c, err := timed(func() error {
+	c, err := measureTime(func() error {
 		if !retry.Sleep(ctx, lasts) {
 			return ctxError(ctx, "measuring CPU use")
 		}
@@ -163,8 +163,8 @@ func restingBytes() int64 {
 // idleName returns the name of model i, which is also the name of its topic.
 func idleName(i int) string { return fmt.Sprintf("idle-%04d", i) }
 
-// serve creates the models that have no job, and publishes them.
-func (cfg *IdleConfig) serve(ctx context.Context, n *launch.Local) error {
+// publishModels creates the models that have no job, and publishes them.
+func (cfg *IdleConfig) publishModels(ctx context.Context, n *launch.LocalNode) error {
 	clicks := &workload.Clicks{Seed: 1}
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(16) // run several at once, because each mostly waits for the disk
@@ -177,11 +177,11 @@ func (cfg *IdleConfig) serve(ctx context.Context, n *launch.Local) error {
 			if _, err := registry.WriteDecision(gctx, n.Bucket(), tidemill.Decision{Model: name, Version: 1, Decision: tidemill.Published, By: "bench", Reason: "first version", At: time.Now()}); err != nil {
 				return err
 			}
-			chain, err := registry.Champions(n.Bucket(), name)
+			chain, err := registry.ChampionChain(n.Bucket(), name)
 			if err != nil {
 				return err
 			}
-			if err := promote(gctx, chain, name, 1, 1); err != nil {
+			if err := promoteVersion(gctx, chain, name, 1, 1); err != nil {
 				return err
 			}
 			n.Serving().Hint(name)
@@ -192,7 +192,7 @@ func (cfg *IdleConfig) serve(ctx context.Context, n *launch.Local) error {
 }
 
 // train fills a topic for each job, submits it, and waits until its rows are trained.
-func (cfg *IdleConfig) train(ctx context.Context, n *launch.Local) error {
+func (cfg *IdleConfig) train(ctx context.Context, n *launch.LocalNode) error {
 	if cfg.Jobs == 0 {
 		return nil
 	}
@@ -270,8 +270,8 @@ func (l *liveModels) add(name string) {
 	l.names[name] = true
 }
 
-// await waits until n models serve.
-func (l *liveModels) await(ctx context.Context, n int) error {
+// awaitCount waits until n models serve.
+func (l *liveModels) awaitCount(ctx context.Context, n int) error {
 	for {
 		l.mu.Lock()
 		have := len(l.names)

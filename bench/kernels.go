@@ -56,7 +56,7 @@ var coreTypes = map[kernel.Level]string{kernel.AVX2: "Haswell", kernel.AVX512: "
 
 // Kernels measures the speed of matrix products on one core, at each instruction level.
 func Kernels(ctx context.Context, cfg KernelsConfig) (*report.Report, error) {
-	or(&cfg.Least, 100*time.Millisecond)
+	setDefault(&cfg.Least, 100*time.Millisecond)
 	cfg.Runs = orRuns(cfg.Runs)
 	if len(cfg.Products) == 0 {
 		cfg.Products = Products()
@@ -73,7 +73,7 @@ func Kernels(ctx context.Context, cfg KernelsConfig) (*report.Report, error) {
 				if err := ctxError(ctx, "kernel"); err != nil {
 					return nil, err
 				}
-				n, seconds := product(kernel.NewGemm(level), p, rng, cfg.Least)
+				n, seconds := timeProduct(kernel.NewGemm(level), p, rng, cfg.Least)
 				r.Add(kernelName(level.String(), p), n, map[string]float64{"ns/op": 1e9 * seconds / float64(n), "GFLOP/s": p.flops() * float64(n) / seconds / 1e9})
 			}
 		}
@@ -100,9 +100,9 @@ func Kernels(ctx context.Context, cfg KernelsConfig) (*report.Report, error) {
 
 func kernelName(level string, p Product) string { return fmt.Sprintf("level=%s/%s", level, p) }
 
-// product repeats a multiplication for at least the given time, in several spans. It returns the count and duration of
+// timeProduct repeats a multiplication for at least the given time, in several spans. It returns the count and duration of
 // the fastest span.
-func product(g *kernel.Gemm, p Product, rng *rand.Rand, least time.Duration) (n int64, seconds float64) {
+func timeProduct(g *kernel.Gemm, p Product, rng *rand.Rand, least time.Duration) (n int64, seconds float64) {
 	random := func(n int) []float32 {
 		v := make([]float32, n)
 		for i := range v {
@@ -197,7 +197,7 @@ func (cfg *KernelsConfig) plot(r *report.Report) report.Plot {
 		for _, x := range cfg.Products {
 			names = append(names, kernelName(s, x))
 		}
-		if m := medians(r, s, names, nil, "GFLOP/s"); len(m.Y) == len(names) {
+		if m := medianSeries(r, s, names, nil, "GFLOP/s"); len(m.Y) == len(names) {
 			p.Series = append(p.Series, m)
 		}
 	}

@@ -150,9 +150,9 @@ func (l *largeFeed) failure() error {
 	return l.err
 }
 
-// age returns how long ago the oldest row that the model has not learned was appended. The argument known is the number
+// oldestUnlearnedAge returns how long ago the oldest row that the model has not learned was appended. The argument known is the number
 // of rows that the model has learned. age returns 0 if the model has learned all rows.
-func (l *largeFeed) age(known int64) time.Duration {
+func (l *largeFeed) oldestUnlearnedAge(known int64) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if i, _ := slices.BinarySearch(l.ends, known+1); i < len(l.times) {
@@ -161,9 +161,9 @@ func (l *largeFeed) age(known int64) time.Duration {
 	return 0
 }
 
-// served asks the replica for a prediction. It returns the number of rows that the answering version was trained on, without and with
+// queryReplica asks the replica for a prediction. It returns the number of rows that the answering version was trained on, without and with
 // its live updates. Both are 0 if there is no answer.
-func (l *largeFeed) served(ctx context.Context) (stored, known int64) {
+func (l *largeFeed) queryReplica(ctx context.Context) (stored, known int64) {
 	_, info, _ := l.fleet.withRole(node.RoleServing)[0].process()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+info.HTTP+"/v2/models/"+topicName+"/infer", bytes.NewReader(l.body))
 	if err != nil {

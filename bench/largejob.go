@@ -22,8 +22,8 @@ import (
 // largePoll is the time between two requests to the replica.
 const largePoll = 37 * time.Millisecond // the interval between appends is deliberately not a multiple of this value
 
-// await polls until done reports true, and returns the seconds that this took.
-func (l *largeRun) await(ctx context.Context, what string, done func() bool) (float64, error) {
+// secondsUntil polls until done reports true, and returns the seconds that this took.
+func (l *largeRun) secondsUntil(ctx context.Context, what string, done func() bool) (float64, error) {
 	began := time.Now()
 	for !done() {
 		if err := l.feed.failure(); err != nil {
@@ -47,7 +47,7 @@ func (l *largeRun) fill(ctx context.Context) error {
 		return err
 	}
 	var failed error
-	trained, err := l.await(ctx, "the table", func() bool {
+	trained, err := l.secondsUntil(ctx, "the table", func() bool {
 		st, err := l.job.status(ctx)
 		failed = err
 		return st.Examples >= rows || st.State == tidemill.JobFailed
@@ -57,16 +57,16 @@ func (l *largeRun) fill(ctx context.Context) error {
 	}
 	l.logf("the table is filled after %.0f s", trained)
 	l.feed.start(ctx, l.Rate)
-	served, err := l.await(ctx, "a version of the whole table", func() bool {
-		stored, _ := l.feed.served(ctx)
+	served, err := l.secondsUntil(ctx, "a version of the whole table", func() bool {
+		stored, _ := l.feed.queryReplica(ctx)
 		return stored > rows
 	})
 	l.report.Add("fill/"+l.name, rows, map[string]float64{"trained-s": trained, "served-s": trained + served})
 	return err
 }
 
-// steady measures freshness, the store's traffic and the memory of each role.
-func (l *largeRun) steady(ctx context.Context) error {
+// measureSteadyState measures freshness, the store's traffic and the memory of each role.
+func (l *largeRun) measureSteadyState(ctx context.Context) error {
 	l.logf("measuring for %v", l.Lasts)
 	f := l.job.fleet
 	trainer := f.withRole(node.RoleTrainer)[0].pid()
@@ -79,8 +79,8 @@ func (l *largeRun) steady(ctx context.Context) error {
 		if !retry.Sleep(ctx, largePoll) {
 			return ctx.Err()
 		}
-		_, known := l.feed.served(ctx)
-		ages = append(ages, l.feed.age(known).Seconds())
+		_, known := l.feed.queryReplica(ctx)
+		ages = append(ages, l.feed.oldestUnlearnedAge(known).Seconds())
 		if time.Since(walked) > time.Second {
 			v, o := newFiles(f.storeDir(), seen)
 			versions, others, walked = versions+v, others+o, time.Now()
@@ -122,8 +122,8 @@ func newFiles(store string, seen map[string]bool) (models, others int64) {
 	return models, others
 }
 
-// recovery restarts the replica and then the trainer, and measures the time until answers are fresh again.
-func (l *largeRun) recovery(ctx context.Context) error {
+// measureRecovery restarts the replica and then the trainer, and measures the time until answers are fresh again.
+func (l *largeRun) measureRecovery(ctx context.Context) error {
 	f := l.job.fleet
 	restart := func(role string) (float64, error) {
 		s, began := f.withRole(role)[0], time.Now()
@@ -132,8 +132,8 @@ func (l *largeRun) recovery(ctx context.Context) error {
 			return 0, err
 		}
 		rows := l.feed.appended()
-		_, err := l.await(ctx, "fresh answers after a restart of "+role, func() bool {
-			_, known := l.feed.served(ctx)
+		_, err := l.secondsUntil(ctx, "fresh answers after a restart of "+role, func() bool {
+			_, known := l.feed.queryReplica(ctx)
 			return known > rows
 		})
 		return time.Since(began).Seconds(), err

@@ -40,10 +40,10 @@ func TestTheStreamsMachineIsLost(t *testing.T) {
 		Binary: filepath.Join(dir, "tidemill"), Dir: filepath.Join(dir, "run"), Seed: 8, Lasts: 12 * time.Second, Rate: 200, Store: store, Stream: servers.URL(""),
 		Patient: 10 * time.Minute, Events: func(e Event) { t.Logf("%7.2f s  %s", e.At.Seconds(), e.Text) },
 	}
-	res, err := chaosWith(t.Context(), cfg, func(c *chaos, ctx context.Context, prog *progress) {
+	res, err := chaosWith(t.Context(), cfg, func(c *chaos, ctx context.Context, prog *progressTracker) {
 		trained := func(part int) {
 			t.Helper()
-			err := prog.until(ctx, "rows to be trained", func(_ tidemill.Assignment, rows int64) bool { return rows >= int64(c.rows/10*part) })
+			err := prog.waitUntil(ctx, "rows to be trained", func(_ tidemill.Assignment, rows int64) bool { return rows >= int64(c.rows/10*part) })
 			if err != nil {
 				t.Error(err)
 			}
@@ -51,7 +51,7 @@ func TestTheStreamsMachineIsLost(t *testing.T) {
 		trained(3)
 		for before == 0 && retry.Sleep(ctx, 100*time.Millisecond) {
 			var st jobs.Status
-			if out, err := c.fleet.run(ctx, "job", countsJob, "--server", c.fleet.server()); err == nil && json.Unmarshal(out, &st) == nil {
+			if out, err := c.fleet.runCommand(ctx, "job", countsJob, "--server", c.fleet.serverAddress()); err == nil && json.Unmarshal(out, &st) == nil {
 				before = st.Snapshot
 			}
 		}

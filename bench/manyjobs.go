@@ -71,9 +71,9 @@ type manyJobs struct {
 // ManyJobs starts a cluster of processes with many jobs. In each round it appends rows to every topic, waits until they are trained, and
 // lists the jobs.
 func ManyJobs(ctx context.Context, cfg ManyJobsConfig) (*ManyJobsResult, error) {
-	or(&cfg.Jobs, 200)
-	or(&cfg.Rows, 200)
-	or(&cfg.Rounds, 3)
+	setDefault(&cfg.Jobs, 200)
+	setDefault(&cfg.Rows, 200)
+	setDefault(&cfg.Rounds, 3)
 	if cfg.Binary == "" || cfg.Dir == "" || cfg.Jobs < 1 || cfg.Rows < 1 || cfg.Rounds < 1 {
 		return nil, tidemill.Invalid("%d jobs, %d rounds of %d rows", "set Binary and Dir, and give numbers above 0", cfg.Jobs, cfg.Rounds, cfg.Rows)
 	}
@@ -134,7 +134,7 @@ func (m *manyJobs) submit(ctx context.Context, stream *natsource.Stream) error {
 		if err := os.WriteFile(file, fmt.Appendf(nil, manySpec, name, manySnapshots), 0o644); err != nil {
 			return err
 		}
-		_, err = m.fleet.run(ctx, "submit", file, "--server", m.fleet.server())
+		_, err = m.fleet.runCommand(ctx, "submit", file, "--server", m.fleet.serverAddress())
 		return err
 	})
 	if err != nil {
@@ -153,13 +153,13 @@ func (m *manyJobs) train(ctx context.Context, rows arrow.RecordBatch) error {
 	if err != nil {
 		return err
 	}
-	return m.trained(ctx)
+	return m.awaitTrained(ctx)
 }
 
-// trained waits until all rows are applied.
-func (m *manyJobs) trained(ctx context.Context) error {
+// awaitTrained waits until all rows are applied.
+func (m *manyJobs) awaitTrained(ctx context.Context) error {
 	for {
-		n, err := m.fleet.applied(ctx)
+		n, err := m.fleet.appliedExamples(ctx)
 		if err == nil && n >= m.rows {
 			return nil
 		}
@@ -189,8 +189,8 @@ func (m *manyJobs) measure(ctx context.Context, logf func(string, ...any)) (*Man
 	var list, train timings
 	for range m.cfg.Rounds {
 		m.awaitIdle(ctx)
-		err := list.add(m.fleet, func() error {
-			out, err := m.fleet.run(ctx, "jobs", "--server", m.fleet.server())
+		err := list.timeCall(m.fleet, func() error {
+			out, err := m.fleet.runCommand(ctx, "jobs", "--server", m.fleet.serverAddress())
 			if n := bytes.Count(out, []byte("\n")); err == nil && n != m.cfg.Jobs {
 				return fmt.Errorf("%d of %d jobs are listed: %w", n, m.cfg.Jobs, tidemill.ErrCorrupt)
 			}
@@ -199,14 +199,14 @@ func (m *manyJobs) measure(ctx context.Context, logf func(string, ...any)) (*Man
 		if err != nil {
 			return nil, err
 		}
-		if err := train.add(m.fleet, func() error { return m.train(ctx, rows) }); err != nil {
+		if err := train.timeCall(m.fleet, func() error { return m.train(ctx, rows) }); err != nil {
 			return nil, err
 		}
 		for _, s := range m.fleet.nodes {
 			p, _, _ := s.process()
 			res.Bytes[s.role] = max(res.Bytes[s.role], residentBytesOf(p.PID()))
 		}
-		logf("listed in %s, trained in %s", list.last(), train.last())
+		logf("listed in %s, trained in %s", list.formatLast(), train.formatLast())
 	}
 	res.ListSeconds, res.ListCPU, res.TrainSeconds, res.TrainCPU = spreadOf(list.wall), spreadOf(list.cpu), spreadOf(train.wall), spreadOf(train.cpu)
 	return res, nil
@@ -215,7 +215,7 @@ func (m *manyJobs) measure(ctx context.Context, logf func(string, ...any)) (*Man
 // timings holds the wall times of several calls, and the CPU time that a fleet and its commands used during each.
 type timings struct{ wall, cpu []time.Duration }
 
-func (t *timings) add(f *fleet, call func() error) error {
+func (t *timings) timeCall(f *fleet, call func() error) error {
 	began, cpu := time.Now(), f.cpu()+process.ChildSeconds()
 	err := call()
 	t.wall = append(t.wall, time.Since(began))
@@ -223,7 +223,7 @@ func (t *timings) add(f *fleet, call func() error) error {
 	return err
 }
 
-func (t *timings) last() string {
+func (t *timings) formatLast() string {
 	n := len(t.wall) - 1
 	return fmt.Sprintf("%.2f s (%.2f s of CPU)", t.wall[n].Seconds(), t.cpu[n].Seconds())
 }
@@ -231,7 +231,7 @@ func (t *timings) last() string {
 // manyRows returns n rows with 50 distinct ids, where the id determines the label. The caller releases them.
 func manyRows(n int) arrow.RecordBatch {
 	id := int64(0)
-	return integers([]string{"id", "y"}, n, func(column int) int64 {
+	return int64Batch([]string{"id", "y"}, n, func(column int) int64 {
 		if column == 0 {
 			id = (id + 7) % 50
 			return id

@@ -78,7 +78,7 @@ const (
 
 // Network measures training by several processes on this machine, with an artificial delay on the calls between them.
 func Network(ctx context.Context, cfg NetworkConfig) (*report.Report, error) {
-	if err := cfg.complete(); err != nil {
+	if err := cfg.applyDefaults(); err != nil {
 		return nil, err
 	}
 	b := &networkBench{NetworkConfig: cfg, report: report.New("network", fmt.Sprintf(
@@ -86,7 +86,7 @@ func Network(ctx context.Context, cfg NetworkConfig) (*report.Report, error) {
 	for _, table := range []struct {
 		name string
 		run  func(context.Context) error
-	}{{tableTrips, b.trips}, {tableSpeed, b.speed}, {tableYoung, b.young}, {tablePeers, b.peers}} {
+	}{{tableTrips, b.measureRoundTrips}, {tableSpeed, b.measureThroughput}, {tableYoung, b.measureJobStart}, {tablePeers, b.comparePeers}} {
 		if slices.Contains(cfg.Tables, table.name) {
 			if err := table.run(ctx); err != nil {
 				return nil, fmt.Errorf("network: %s: %w", table.name, err)
@@ -97,25 +97,25 @@ func Network(ctx context.Context, cfg NetworkConfig) (*report.Report, error) {
 	return b.report.Done(), nil
 }
 
-func (cfg *NetworkConfig) complete() error {
+func (cfg *NetworkConfig) applyDefaults() error {
 	if cfg.Quick {
 		orAll(&cfg.Tables, tableTrips, tableSpeed, tableYoung)
 		orAll(&cfg.Models, tidemill.Logistic)
 		orAll(&cfg.Servers, defaultServers)
 		orAll(&cfg.Delays, 10*time.Millisecond) // the delay makes a short pass last long enough to be timed
-		or(&cfg.Batch, 64)
-		or(&cfg.Runs, 1)
-		or(&cfg.Pairs, 1)
+		setDefault(&cfg.Batch, 64)
+		setDefault(&cfg.Runs, 1)
+		setDefault(&cfg.Pairs, 1)
 	}
 	tables := []string{tableTrips, tableSpeed, tableYoung, tablePeers}
 	peers := []string{"tensorflow", "torch"}
 	orAll(&cfg.Tables, tables...)
 	orAll(&cfg.Only, peers...)
 	orAll(&cfg.Staleness, 0)
-	or(&cfg.Lanes, 4)
-	or(&cfg.Batch, 512)
-	or(&cfg.Slots, max(1, runtime.GOMAXPROCS(0)/networkWorkers))
-	or(&cfg.Pairs, DefaultPeerPairs)
+	setDefault(&cfg.Lanes, 4)
+	setDefault(&cfg.Batch, 512)
+	setDefault(&cfg.Slots, max(1, runtime.GOMAXPROCS(0)/networkWorkers))
+	setDefault(&cfg.Pairs, DefaultPeerPairs)
 	cfg.Runs = orRuns(cfg.Runs)
 	for _, list := range []struct {
 		noun         string
@@ -139,7 +139,7 @@ func (cfg *NetworkConfig) complete() error {
 		return tidemill.Invalid("a staleness of %v", "give -1 or more", cfg.Staleness)
 	case cfg.Lanes < networkWorkers || cfg.Lanes%networkWorkers != 0:
 		return tidemill.Invalid("%d lanes cannot be shared equally by two workers", "give 2, 4, 6 or another even number", cfg.Lanes)
-	case !positive([]int{cfg.Batch, cfg.Slots, cfg.Pairs}) || cfg.Rounds < 0 || cfg.Rows < 0:
+	case !allPositive([]int{cfg.Batch, cfg.Slots, cfg.Pairs}) || cfg.Rounds < 0 || cfg.Rows < 0:
 		return tidemill.Invalid("batch, slots, rounds, pairs or rows are negative", "give numbers above 0")
 	}
 	return nil
@@ -183,8 +183,8 @@ type networkCase struct {
 // apply if the configuration lists no models or servers.
 func (b *networkBench) cases(models []string, servers ...int) []networkCase {
 	var out []networkCase
-	for _, model := range given(b.Models, models...) {
-		for _, n := range given(b.Servers, servers...) {
+	for _, model := range listOrDefault(b.Models, models...) {
+		for _, n := range listOrDefault(b.Servers, servers...) {
 			for _, staleness := range b.Staleness {
 				out = append(out, networkCase{fmt.Sprintf("model=%s/ps=%d/staleness=%d", model, n, staleness), b.fullRounds(model, n, staleness)})
 			}
@@ -193,8 +193,8 @@ func (b *networkBench) cases(models []string, servers ...int) []networkCase {
 	return out
 }
 
-// given returns list, or def if list is empty.
-func given[T any](list []T, def ...T) []T {
+// listOrDefault returns list, or def if list is empty.
+func listOrDefault[T any](list []T, def ...T) []T {
 	orAll(&list, def...)
 	return list
 }
@@ -202,10 +202,10 @@ func given[T any](list []T, def ...T) []T {
 // milliseconds converts a duration to milliseconds.
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// trips measures the number of network round trips and bytes per training round.
-func (b *networkBench) trips(ctx context.Context) error {
+// measureRoundTrips measures the number of network round trips and bytes per training round.
+func (b *networkBench) measureRoundTrips(ctx context.Context) error {
 	var names, labels []string
-	counted := b.size(b.Rounds, 40, 10)
+	counted := b.sizeOrDefault(b.Rounds, 40, 10)
 	for _, c := range b.cases(networkModels(), 1, 2, 4) {
 		var m map[string]float64
 		err := b.withCluster(ctx, c.job, (warmRounds+counted+spareRounds)*int64(c.job.Round), 0, func(ctx context.Context, d *delayedJob) (err error) {
@@ -220,22 +220,22 @@ func (b *networkBench) trips(ctx context.Context) error {
 		b.logf("trips %s: %.2f round trips and %.0f kB per round, %.0f %% at the busiest server", c.name, m["trips/round"], m["B/round"]/1e3, 100*m["busiest-share"])
 	}
 	b.report.Plots = append(b.report.Plots, report.Plot{
-		Title: "Round trips per round", YLabel: "round trips", Categories: labels, Series: []report.Series{medians(b.report, "", names, nil, "trips/round")},
+		Title: "Round trips per round", YLabel: "round trips", Categories: labels, Series: []report.Series{medianSeries(b.report, "", names, nil, "trips/round")},
 	})
 	b.report.Note("trips: the proxy holds all bytes until every process is idle, and then delivers them together. Two such steps are one round trip.")
 	return nil
 }
 
-// speed measures rows per second at each delay.
-func (b *networkBench) speed(ctx context.Context) error {
-	delays := slices.Sorted(slices.Values(given(b.Delays, 0, 500*time.Microsecond, 2*time.Millisecond, 10*time.Millisecond)))
+// measureThroughput measures rows per second at each delay.
+func (b *networkBench) measureThroughput(ctx context.Context) error {
+	delays := slices.Sorted(slices.Values(listOrDefault(b.Delays, 0, 500*time.Microsecond, 2*time.Millisecond, 10*time.Millisecond)))
 	plot := report.Plot{Title: "Rows per second behind a delay", XLabel: "round-trip time, ms", YLabel: "rows/s"}
 	for _, c := range b.cases(networkModels()[:3], defaultServers) {
 		rounds := int64(300)
 		if c.job.Model == tidemill.Auto {
 			rounds *= 2 // run more rounds, because the architecture auto has small rounds
 		}
-		rows := b.size(b.Rounds, rounds, 60) * int64(c.job.Round)
+		rows := b.sizeOrDefault(b.Rounds, rounds, 60) * int64(c.job.Round)
 		var names []string
 		var x []float64
 		for _, delay := range delays {
@@ -244,7 +244,7 @@ func (b *networkBench) speed(ctx context.Context) error {
 		for range b.Runs {
 			undelayed := 0.0 // this run's rows per second without a network delay
 			for i, delay := range delays {
-				var s span
+				var s counterDiff
 				err := b.withCluster(ctx, c.job, rows, delay, func(ctx context.Context, d *delayedJob) (err error) {
 					s, err = d.steadySpan(ctx)
 					return err
@@ -264,21 +264,21 @@ func (b *networkBench) speed(ctx context.Context) error {
 				b.logf("%s: %.0f rows/s", names[i], m["rows/s"])
 			}
 		}
-		plot.Series = append(plot.Series, medians(b.report, c.name, names, x, "rows/s"))
+		plot.Series = append(plot.Series, medianSeries(b.report, c.name, names, x, "rows/s"))
 	}
 	b.report.Plots = append(b.report.Plots, plot)
 	b.report.Note("speed: rounds have their full size, and the time runs from the first trained round to the last. of-no-delay divides by the rows/s without delay in the same run. cpu-ns/row includes the proxy.")
 	return nil
 }
 
-// young measures the start of a DeepFM job, during which its training rounds grow from a size of one row.
-func (b *networkBench) young(ctx context.Context) error {
-	rows := b.size(b.Rows, 1_000_000, 30)
-	for _, servers := range given(b.Servers, defaultServers) {
-		for _, delay := range given(b.Delays, defaultDelay) {
+// measureJobStart measures the start of a DeepFM job, during which its training rounds grow from a size of one row.
+func (b *networkBench) measureJobStart(ctx context.Context) error {
+	rows := b.sizeOrDefault(b.Rows, 1_000_000, 30)
+	for _, servers := range listOrDefault(b.Servers, defaultServers) {
+		for _, delay := range listOrDefault(b.Delays, defaultDelay) {
 			name := fmt.Sprintf("young/model=deepfm/ps=%d/rtt=%gms", servers, milliseconds(delay))
 			job := ClicksJobConfig{Model: tidemill.DeepFM, Batch: b.Batch, Lanes: b.Lanes, FromOneRow: true, PS: servers, Snapshots: "1h"}
-			var s span
+			var s counterDiff
 			err := b.withCluster(ctx, job, rows, delay, func(ctx context.Context, d *delayedJob) (err error) {
 				s, err = d.spanFrom(ctx, d.submitted)
 				return err
@@ -286,7 +286,7 @@ func (b *networkBench) young(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}
-			b.report.Add(name, rows, merge(s.metrics(), map[string]float64{"seconds": s.seconds, "MB": float64(s.serverBytes()) / 1e6}))
+			b.report.Add(name, rows, mergeMetrics(s.metrics(), map[string]float64{"seconds": s.seconds, "MB": float64(s.serverBytes()) / 1e6}))
 			b.logf("%s: %d rows in %.1f s, %.0f MB", name, rows, s.seconds, float64(s.serverBytes())/1e6)
 		}
 	}
@@ -294,8 +294,8 @@ func (b *networkBench) young(ctx context.Context) error {
 	return nil
 }
 
-// size returns a configured size, or else the default for a normal or a quick run.
-func (b *networkBench) size(configured, normal, quick int64) int64 {
+// sizeOrDefault returns a configured size, or else the default for a normal or a quick run.
+func (b *networkBench) sizeOrDefault(configured, normal, quick int64) int64 {
 	switch {
 	case configured > 0:
 		return configured

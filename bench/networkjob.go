@@ -21,7 +21,7 @@ type delayedJob struct {
 	*fleetJob
 	net             *delaynet.Network
 	servers, others []*delaynet.Proxy // proxies for the parameter servers, and proxies for all other nodes
-	submitted       sample            // counters sampled just before the job was submitted
+	submitted       counterSample     // counters sampled just before the job was submitted
 	checked         time.Time         // when the job's status was last read
 }
 
@@ -71,8 +71,8 @@ func (b *networkBench) withCluster(ctx context.Context, job ClicksJobConfig, row
 	return measure(ctx, d)
 }
 
-// sample holds the counters of a cluster at one time.
-type sample struct {
+// counterSample holds the counters of a cluster at one time.
+type counterSample struct {
 	at      time.Time
 	rows    int64
 	cpu     float64 // CPU seconds of all nodes and of this process, which runs the proxies
@@ -80,17 +80,17 @@ type sample struct {
 	others  int64   // bytes to and from all other nodes
 }
 
-func (d *delayedJob) sample(ctx context.Context) (sample, error) {
-	rows, err := d.trained(ctx)
-	s := sample{at: time.Now(), rows: rows, cpu: d.fleet.cpu() + process.CPUSeconds(), others: bytesOf(d.others...)}
+func (d *delayedJob) sample(ctx context.Context) (counterSample, error) {
+	rows, err := d.trainedRows(ctx)
+	s := counterSample{at: time.Now(), rows: rows, cpu: d.fleet.cpu() + process.CPUSeconds(), others: proxiedBytes(d.others...)}
 	for _, p := range d.servers {
-		s.servers = append(s.servers, bytesOf(p))
+		s.servers = append(s.servers, proxiedBytes(p))
 	}
 	return s, err
 }
 
-// bytesOf returns the bytes that have passed the proxies in both directions.
-func bytesOf(proxies ...*delaynet.Proxy) (sum int64) {
+// proxiedBytes returns the bytes that have passed the proxies in both directions.
+func proxiedBytes(proxies ...*delaynet.Proxy) (sum int64) {
 	for _, p := range proxies {
 		up, down := p.Bytes()
 		sum += up + down
@@ -98,29 +98,29 @@ func bytesOf(proxies ...*delaynet.Proxy) (sum int64) {
 	return sum
 }
 
-// span is the difference between two samples.
-type span struct {
+// counterDiff is the difference between two samples.
+type counterDiff struct {
 	seconds, cpu float64
 	rows, others int64
 	servers      []int64
 }
 
-func (s *sample) since(first *sample) span {
-	d := span{seconds: s.at.Sub(first.at).Seconds(), cpu: s.cpu - first.cpu, rows: s.rows - first.rows, others: s.others - first.others}
+func (s *counterSample) since(first *counterSample) counterDiff {
+	d := counterDiff{seconds: s.at.Sub(first.at).Seconds(), cpu: s.cpu - first.cpu, rows: s.rows - first.rows, others: s.others - first.others}
 	for i, n := range s.servers {
 		d.servers = append(d.servers, n-first.servers[i])
 	}
 	return d
 }
 
-func (s *span) serverBytes() (sum int64) {
+func (s *counterDiff) serverBytes() (sum int64) {
 	for _, n := range s.servers {
 		sum += n
 	}
 	return sum
 }
 
-func (s *span) metrics() map[string]float64 {
+func (s *counterDiff) metrics() map[string]float64 {
 	rows := float64(s.rows)
 	m := map[string]float64{"ns/op": 1e9 * s.seconds / rows, "rows/s": rows / s.seconds, "B/row": float64(s.serverBytes()) / rows, "other-B/row": float64(s.others) / rows}
 	if s.cpu > 0 {
@@ -146,39 +146,39 @@ func (d *delayedJob) check(ctx context.Context, progress bool) error {
 const shortestPoll = 4 * time.Millisecond
 
 // steadySpan measures from the first trained rows to the last. It leaves out the job's start and its final snapshot.
-func (d *delayedJob) steadySpan(ctx context.Context) (span, error) {
+func (d *delayedJob) steadySpan(ctx context.Context) (counterDiff, error) {
 	for {
 		first, err := d.sample(ctx)
 		switch {
 		case err != nil:
-			return span{}, err
+			return counterDiff{}, err
 		case first.rows >= d.rows:
-			return span{}, tidemill.Invalid("the job trained all %d rows before it could be timed", "give more rounds or rows", d.rows)
+			return counterDiff{}, tidemill.Invalid("the job trained all %d rows before it could be timed", "give more rounds or rows", d.rows)
 		case first.rows > 0:
 			return d.spanFrom(ctx, first)
 		}
 		if err := d.check(ctx, false); err != nil {
-			return span{}, err
+			return counterDiff{}, err
 		}
 		if !retry.Sleep(ctx, shortestPoll) {
-			return span{}, ctxError(ctx, "the job did not start")
+			return counterDiff{}, ctxError(ctx, "the job did not start")
 		}
 	}
 }
 
 // spanFrom measures from a sample until the job has trained its last row.
-func (d *delayedJob) spanFrom(ctx context.Context, first sample) (span, error) {
+func (d *delayedJob) spanFrom(ctx context.Context, first counterSample) (counterDiff, error) {
 	last, wait := first, shortestPoll
 	for last.rows < d.rows {
 		if !retry.Sleep(ctx, wait) {
-			return span{}, ctxError(ctx, "the job did not end")
+			return counterDiff{}, ctxError(ctx, "the job did not end")
 		}
 		next, err := d.sample(ctx)
 		if err == nil {
 			err = d.check(ctx, next.rows > last.rows)
 		}
 		if err != nil {
-			return span{}, err
+			return counterDiff{}, err
 		}
 		// Sleep for a quarter of the remaining time at the recent rate, because a job can speed up.
 		elapsed := next.at.Sub(last.at)
@@ -186,7 +186,7 @@ func (d *delayedJob) spanFrom(ctx context.Context, first sample) (span, error) {
 		last, wait = next, max(shortestPoll, min(left/4, 2*wait, 250*time.Millisecond))
 	}
 	if last.rows > d.rows {
-		return span{}, fmt.Errorf("the workers trained %d rows of %d, so the job was rewound; use a quieter machine: %w", last.rows, d.rows, tidemill.ErrUnavailable)
+		return counterDiff{}, fmt.Errorf("the workers trained %d rows of %d, so the job was rewound; use a quieter machine: %w", last.rows, d.rows, tidemill.ErrUnavailable)
 	}
 	return last.since(&first), nil
 }
@@ -203,7 +203,7 @@ const (
 // measure.
 func (d *delayedJob) countTrips(ctx context.Context, round, counted int64) (map[string]float64, error) {
 	d.net.Hold()
-	var first, last sample
+	var first, last counterSample
 	steps, advanced := 0, time.Now()
 	for first.rows == 0 || last.rows < first.rows+counted*round {
 		d.net.Release()

@@ -12,10 +12,10 @@ import (
 	"github.com/tidemill/tidemill/bench/workload"
 )
 
-// peers compares DeepFM behind a delay with the distributed training of PyTorch and TensorFlow.
-func (b *networkBench) peers(ctx context.Context) error {
+// comparePeers compares DeepFM behind a delay with the distributed training of PyTorch and TensorFlow.
+func (b *networkBench) comparePeers(ctx context.Context) error {
 	round := int64(b.Lanes * b.Batch)
-	rows := b.size(b.Rows, DefaultPeerRows, 50*round) / round * round
+	rows := b.sizeOrDefault(b.Rows, DefaultPeerRows, 50*round) / round * round
 	if rows < 20*round {
 		return tidemill.Invalid("%d rows are fewer than 20 rounds of %d", "give more rows or a smaller batch", b.Rows, round)
 	}
@@ -38,13 +38,13 @@ func (b *networkBench) peers(ctx context.Context) error {
 		return err
 	}
 	var all []PeerResult
-	for _, servers := range given(b.Servers, defaultServers) {
-		for _, delay := range given(b.Delays, defaultDelay) {
+	for _, servers := range listOrDefault(b.Servers, defaultServers) {
+		for _, delay := range listOrDefault(b.Delays, defaultDelay) {
 			c, tasks := b.comparison(servers, delay)
-			results, err := c.run(ctx, b.report, env, turns{
+			results, err := c.run(ctx, b.report, env, passRunners{
 				pairs: b.Pairs, rows: rows, logf: b.logf,
-				own: func() (*pass, error) { return b.ownPass(ctx, c.job, local, delay) },
-				peer: func(p *peerSystem) (*pass, error) {
+				own: func() (*passResult, error) { return b.ownPass(ctx, c.job, local, delay) },
+				peer: func(p *peerSystem) (*passResult, error) {
 					return env.runDelayed(ctx, p, arrays, tasks[p.lock], delay, rows/round*denseBytes)
 				},
 			})
@@ -72,7 +72,7 @@ const denseBytes = 4 * ((workload.Categories*16+workload.Numbers)*256 + 256*128)
 // its lock file.
 func (b *networkBench) comparison(servers int, delay time.Duration) (c *comparison, tasks map[string]int) {
 	c = &comparison{name: fmt.Sprintf("deepfm/ps=%d/rtt=%gms", servers, milliseconds(delay)), job: b.fullRounds(tidemill.DeepFM, servers, 0)}
-	or(&servers, defaultServers)
+	setDefault(&servers, defaultServers)
 	args := []string{"--batch", fmt.Sprint(c.job.Round), "--threads", fmt.Sprint(max(1, runtime.GOMAXPROCS(0)/networkWorkers))}
 	c.peers = slices.DeleteFunc([]peerSystem{
 		{name: "TensorFlow, parameter servers", lock: "tensorflow", script: "tf_ps.py", args: append([]string{"--servers", fmt.Sprint(servers)}, args...)},
@@ -83,16 +83,16 @@ func (b *networkBench) comparison(servers int, delay time.Duration) (c *comparis
 
 // ownPass repeats the given in-process training pass on a cluster, and checks that the cluster ends with the same
 // digest.
-func (b *networkBench) ownPass(ctx context.Context, job ClicksJobConfig, local *TrainResult, delay time.Duration) (p *pass, err error) {
+func (b *networkBench) ownPass(ctx context.Context, job ClicksJobConfig, local *TrainResult, delay time.Duration) (p *passResult, err error) {
 	err = b.withCluster(ctx, job, local.Rows, delay, func(ctx context.Context, d *delayedJob) error {
 		s, err := d.steadySpan(ctx)
 		if err != nil {
 			return err
 		}
 		whole := float64(local.Rows) / float64(s.rows) // scale up to all rows, because the measurement omits the first round or two
-		p = &pass{
+		p = &passResult{
 			Speed: float64(s.rows) / s.seconds, CPU: s.cpu * whole, Bytes: float64(s.serverBytes()+s.others) * whole,
-			RSS: float64(sumOf(d.fleet.pids(), residentBytesOf)), Quality: local.AUC,
+			RSS: float64(sumOverProcesses(d.fleet.pids(), residentBytesOf)), Quality: local.AUC,
 		}
 		st, _, err := d.awaitEnd(ctx)
 		if err == nil && st.Digest != local.Digest {

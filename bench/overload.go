@@ -50,7 +50,7 @@ var overloaded = []struct {
 // quickly the other requests are refused. Each caller waits for its answer. After a refusal it backs off for the time
 // that the server specifies.
 func Overload(ctx context.Context, cfg OverloadConfig) (*report.Report, error) {
-	or(&cfg.Lasts, 5*time.Second)
+	setDefault(&cfg.Lasts, 5*time.Second)
 	if len(cfg.Times) == 0 {
 		cfg.Times = []int{3, 30}
 	}
@@ -69,18 +69,18 @@ func Overload(ctx context.Context, cfg OverloadConfig) (*report.Report, error) {
 	r.Figures = map[string]float64{"goodput_ratio": 1}
 	live := make(chan string, 8)
 	began := time.Now()
-	refusals := new(refusals)
-	err = launch.With(ctx, node.Config{
+	refusals := new(refusalLatencies)
+	err = launch.WithNode(ctx, node.Config{
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleServing}, ServePoll: 50 * time.Millisecond,
-		Serving: serving.Events{OnLive: func(model string, _ int64, _ tidemill.Cut, _ time.Time) { live <- model }, OnRefused: refusals.note},
-	}, func(ctx context.Context, n *launch.Local) error {
+		Serving: serving.Events{OnLive: func(model string, _ int64, _ tidemill.Cut, _ time.Time) { live <- model }, OnRefused: refusals.record},
+	}, func(ctx context.Context, n *launch.LocalNode) error {
 		for _, m := range overloaded {
 			if err := writeSynthetic(ctx, n.Bucket(), clicks, m.name, m.job, 1, 1<<20); err != nil {
 				return err
 			}
-			chain, err := registry.Champions(n.Bucket(), m.name)
+			chain, err := registry.ChampionChain(n.Bucket(), m.name)
 			if err == nil {
-				err = promote(ctx, chain, m.name, 1, 1)
+				err = promoteVersion(ctx, chain, m.name, 1, 1)
 			}
 			if err != nil {
 				return err
@@ -109,7 +109,7 @@ func Overload(ctx context.Context, cfg OverloadConfig) (*report.Report, error) {
 			if err != nil {
 				return err
 			}
-			err = cfg.model(ctx, r, m.name, send, refusals, func(text string) {
+			err = cfg.measureModel(ctx, r, m.name, send, refusals, func(text string) {
 				if cfg.Events != nil {
 					cfg.Events(Event{time.Since(began), "overload " + text})
 				}
@@ -131,20 +131,20 @@ func Overload(ctx context.Context, cfg OverloadConfig) (*report.Report, error) {
 // connections is the number of connections that the callers share. The server treats each as a separate client.
 const connections = 16
 
-// refusals collects the server's own measurements of the time from a request's headers to its refusal.
-type refusals struct {
+// refusalLatencies collects the server's own measurements of the time from a request's headers to its refusal.
+type refusalLatencies struct {
 	mu   sync.Mutex
 	took []float64 // time to each refusal, in seconds
 }
 
-func (r *refusals) note(took time.Duration) {
+func (r *refusalLatencies) record(took time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.took = append(r.took, took.Seconds())
 }
 
-// take returns the times recorded since the last call.
-func (r *refusals) take() []float64 {
+// drain returns the times recorded since the last call.
+func (r *refusalLatencies) drain() []float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	took := r.took
@@ -214,9 +214,9 @@ func (cfg *OverloadConfig) runCallers(ctx context.Context, send requestFunc, cal
 	return &all, failure
 }
 
-// model finds the number of callers that saturates the server for one model, and then measures multiples of that
+// measureModel finds the number of callers that saturates the server for one model, and then measures multiples of that
 // number.
-func (cfg *OverloadConfig) model(ctx context.Context, r *report.Report, name string, send requestFunc, refusals *refusals, logf func(string)) error {
+func (cfg *OverloadConfig) measureModel(ctx context.Context, r *report.Report, name string, send requestFunc, refusals *refusalLatencies, logf func(string)) error {
 	const patient = time.Minute
 	most, callers, tail := 0.0, 1, 0.0
 	for n := 1; n <= 16*runtime.GOMAXPROCS(0); n *= 2 {
@@ -234,19 +234,19 @@ func (cfg *OverloadConfig) model(ctx context.Context, r *report.Report, name str
 		return err
 	}
 	most = max(most, base.rate())
-	r.Add("model="+name+"/callers=1x", int64(len(base.took)), merge(latencies(base.took, ""), map[string]float64{"answers/s": base.rate(), "callers": float64(callers), "deadline-ms": float64(deadline.Milliseconds())}))
+	r.Add("model="+name+"/callers=1x", int64(len(base.took)), mergeMetrics(latencyMetrics(base.took, ""), map[string]float64{"answers/s": base.rate(), "callers": float64(callers), "deadline-ms": float64(deadline.Milliseconds())}))
 	runtime.GC()
 	before := residentBytes()
 	for _, times := range cfg.Times {
-		refusals.take()
+		refusals.drain()
 		c, err := cfg.runCallers(ctx, send, times*callers, cfg.Lasts, deadline)
 		if err != nil {
 			return err
 		}
-		here := refusals.take()
+		here := refusals.drain()
 		ratio, p99, refused := c.rate()/most, 1e3*report.Quantile(c.took, 0.99), 1e3*report.Quantile(c.refusals, 0.99)
 		rss := float64(residentBytes()) / max(1, float64(before))
-		r.Add(fmt.Sprintf("model=%s/callers=%dx", name, times), int64(len(c.took)), merge(latencies(c.took, ""), latencies(c.refusals, "refused-"), latencies(here, "server-refused-"), map[string]float64{
+		r.Add(fmt.Sprintf("model=%s/callers=%dx", name, times), int64(len(c.took)), mergeMetrics(latencyMetrics(c.took, ""), latencyMetrics(c.refusals, "refused-"), latencyMetrics(here, "server-refused-"), map[string]float64{
 			"answers/s": c.rate(), "goodput-ratio": ratio, "refused": float64(len(c.refusals)), "late": float64(c.late), "rss-ratio": rss,
 		}))
 		f := r.Figures

@@ -34,10 +34,10 @@ type ParamsConfig struct {
 // Params measures how many rows per second a parameter server can return and update. On a pre-filled table, workers
 // repeatedly pull the rows of a batch and push gradients for them.
 func Params(ctx context.Context, cfg ParamsConfig) (*report.Report, error) {
-	or(&cfg.Rows, 2_000_000)
-	or(&cfg.Batch, 8192)
-	or(&cfg.Workers, runtime.GOMAXPROCS(0))
-	or(&cfg.Least, time.Second)
+	setDefault(&cfg.Rows, 2_000_000)
+	setDefault(&cfg.Batch, 8192)
+	setDefault(&cfg.Workers, runtime.GOMAXPROCS(0))
+	setDefault(&cfg.Least, time.Second)
 	cfg.Runs = orRuns(cfg.Runs)
 	if len(cfg.Dims) == 0 {
 		cfg.Dims = []int{1, 16}
@@ -68,7 +68,7 @@ func Params(ctx context.Context, cfg ParamsConfig) (*report.Report, error) {
 	began := time.Now()
 	for _, dim := range cfg.Dims {
 		for _, transport := range cfg.Transports {
-			if err := cfg.table(ctx, r, dim, transport, began); err != nil {
+			if err := cfg.measureRowWidth(ctx, r, dim, transport, began); err != nil {
 				return nil, err
 			}
 		}
@@ -86,7 +86,7 @@ func Params(ctx context.Context, cfg ParamsConfig) (*report.Report, error) {
 				names = append(names, paramsName(transport, dim, s))
 			}
 		}
-		p.Series = append(p.Series, medians(r, transport, names, nil, "rows/s"))
+		p.Series = append(p.Series, medianSeries(r, transport, names, nil, "rows/s"))
 	}
 	r.Plots = append(r.Plots, p)
 	r.Note("rows/s counts each row twice, once pulled and once pushed; pull-rows/s and push-rows/s are based on the time that the workers spent in that call.")
@@ -97,14 +97,14 @@ func paramsName(transport string, dim int, skew float64) string {
 	return fmt.Sprintf("transport=%s/dim=%d/skew=%v", transport, dim, skew)
 }
 
-// table measures one row width over one transport.
-func (cfg *ParamsConfig) table(ctx context.Context, r *report.Report, dim int, transport string, began time.Time) error {
+// measureRowWidth measures one row width over one transport.
+func (cfg *ParamsConfig) measureRowWidth(ctx context.Context, r *report.Report, dim int, transport string, began time.Time) error {
 	dir, err := os.MkdirTemp(cfg.Dir, "ps-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	before := heap()
+	before := liveHeapBytes()
 	t, err := newPSTable(ctx, dir, dim, cfg.Workers, transport == "grpc")
 	if err != nil {
 		return err
@@ -114,7 +114,7 @@ func (cfg *ParamsConfig) table(ctx context.Context, r *report.Report, dim int, t
 		return err
 	}
 	// Compare the memory per row with its payload: the key, the values and the optimizer state.
-	perRow := float64(heap()-before) / float64(cfg.Rows)
+	perRow := float64(liveHeapBytes()-before) / float64(cfg.Rows)
 	r.Add(fmt.Sprintf("memory/transport=%s/dim=%d", transport, dim), cfg.Rows, map[string]float64{"B/row": perRow, "of-payload": perRow / float64(8+8*dim)})
 	for _, skew := range cfg.Skews {
 		for run := range cfg.Runs {
@@ -131,9 +131,9 @@ func (cfg *ParamsConfig) table(ctx context.Context, r *report.Report, dim int, t
 	return nil
 }
 
-// heap returns the bytes in use after garbage collection. It collects twice, because a sync.Pool releases its contents
+// liveHeapBytes returns the bytes in use after garbage collection. It collects twice, because a sync.Pool releases its contents
 // only in the second cycle.
-func heap() uint64 {
+func liveHeapBytes() uint64 {
 	runtime.GC()
 	runtime.GC()
 	var m runtime.MemStats
@@ -142,7 +142,7 @@ func heap() uint64 {
 }
 
 // pullPush lets all workers pull and push for at least cfg.Least. n is the number of rows pulled.
-func (cfg *ParamsConfig) pullPush(ctx context.Context, t *pstable, z zipf, run uint64) (metrics map[string]float64, n int64, err error) {
+func (cfg *ParamsConfig) pullPush(ctx context.Context, t *psFixture, z zipf, run uint64) (metrics map[string]float64, n int64, err error) {
 	const prepared = 16 // number of batches drawn in advance, so that drawing ids is not timed
 	type share struct {
 		rows       int64
@@ -155,7 +155,7 @@ func (cfg *ParamsConfig) pullPush(ctx context.Context, t *pstable, z zipf, run u
 		rng := rand.New(rand.NewPCG(cfg.Seed, run<<8|uint64(p)))
 		for range prepared {
 			ids := make([]uint64, cfg.Batch)
-			z.distinct(rng, ids, seen)
+			z.drawDistinct(rng, ids, seen)
 			// Real workers send their ids sorted by shard.
 			slices.SortStableFunc(ids, func(a, b uint64) int {
 				return cmp.Compare(tidemill.ShardOf(a, tidemill.DefaultShards), tidemill.ShardOf(b, tidemill.DefaultShards))
@@ -164,13 +164,13 @@ func (cfg *ParamsConfig) pullPush(ctx context.Context, t *pstable, z zipf, run u
 		}
 	}
 	var gc0, gc1 usage
-	c, err := timed(func() error {
+	c, err := measureTime(func() error {
 		gc0 = readUsage()
 		g, ctx := errgroup.WithContext(ctx)
 		start := time.Now()
 		for p := range shares {
 			g.Go(func() error {
-				w, s := t.worker(p, cfg.Batch, rand.New(rand.NewPCG(run, uint64(p)))), &shares[p]
+				w, s := t.newWorker(p, cfg.Batch, rand.New(rand.NewPCG(run, uint64(p)))), &shares[p]
 				for k := 0; time.Since(start) < cfg.Least || k == 0; k++ {
 					w.ids[0] = batches[p][k%prepared]
 					at := time.Now()

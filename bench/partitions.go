@@ -77,14 +77,14 @@ type PartitionsResult struct {
 // Partitions trains the same jobs on the same rows of the Elec2 data set, once in one partition and once in many. The
 // results are sorted by arrival, layout, model and number of partitions, each in the order in which cfg lists them.
 func Partitions(ctx context.Context, cfg PartitionsConfig) ([]PartitionsResult, error) {
-	if err := cfg.complete(); err != nil {
+	if err := cfg.applyDefaults(); err != nil {
 		return nil, err
 	}
 	var out []PartitionsResult
 	began := time.Now()
 	for _, arrival := range cfg.Arrivals {
 		for _, layout := range cfg.Layouts {
-			lines, err := cfg.lines(layout)
+			lines, err := cfg.csvLines(layout)
 			if err != nil {
 				return nil, err
 			}
@@ -128,11 +128,11 @@ func partitionsReport(ctx context.Context, cfg PartitionsConfig) (*report.Report
 	return r.Done(), nil
 }
 
-// complete fills in the defaults and checks the result.
-func (cfg *PartitionsConfig) complete() error {
-	or(&cfg.Rows, 20_000)
-	or(&cfg.Rate, 1000)
-	or(&cfg.Rules, tidemill.RulesNow)
+// applyDefaults fills in the defaults and checks the result.
+func (cfg *PartitionsConfig) applyDefaults() error {
+	setDefault(&cfg.Rows, 20_000)
+	setDefault(&cfg.Rate, 1000)
+	setDefault(&cfg.Rules, tidemill.RulesNow)
 	orAll(&cfg.Partitions, 4, 16, 64, 256)
 	for _, list := range []struct {
 		what   string
@@ -150,14 +150,14 @@ func (cfg *PartitionsConfig) complete() error {
 			}
 		}
 	}
-	if cfg.Rows <= liveHead || cfg.Rate < 1 || !positive(cfg.Partitions) {
+	if cfg.Rows <= liveHead || cfg.Rate < 1 || !allPositive(cfg.Partitions) {
 		return tidemill.Invalid("%d rows at %d rows/s in %v partitions", fmt.Sprintf("give more than %d rows, and other numbers above 0", liveHead), cfg.Rows, cfg.Rate, cfg.Partitions)
 	}
 	return nil
 }
 
-// lines returns the header and the rows as lines of CSV. The layout zipf adds each row's time, and a key that is independent of the label.
-func (cfg *PartitionsConfig) lines(layout string) ([][]byte, error) {
+// csvLines returns the header and the rows as lines of CSV. The layout zipf adds each row's time, and a key that is independent of the label.
+func (cfg *PartitionsConfig) csvLines(layout string) ([][]byte, error) {
 	data, err := exampleRows("power/elec2.csv.gz")
 	if err != nil {
 		return nil, err
@@ -174,7 +174,7 @@ func (cfg *PartitionsConfig) lines(layout string) ([][]byte, error) {
 	r, keys := rand.New(rand.NewPCG(cfg.Seed, 1)), zipf{zipfKeys, 1}
 	lines[0] = append([]byte("ts,key,"), lines[0]...)
 	for i, line := range lines[1:] {
-		lines[1+i] = fmt.Appendf(nil, "%s,k%d,%s", first.Add(time.Duration(i)*30*time.Minute).Format(time.RFC3339), keys.rank(r), line)
+		lines[1+i] = fmt.Appendf(nil, "%s,k%d,%s", first.Add(time.Duration(i)*30*time.Minute).Format(time.RFC3339), keys.drawRank(r), line)
 	}
 	return lines, nil
 }
@@ -197,7 +197,7 @@ func (r *partitionsRun) run(ctx context.Context) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	return launch.With(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}}, func(ctx context.Context, n *launch.Local) error {
+	return launch.WithNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}}, func(ctx context.Context, n *launch.LocalNode) error {
 		svc, err := n.Leader(ctx)
 		if err != nil {
 			return err
@@ -210,7 +210,7 @@ func (r *partitionsRun) run(ctx context.Context) error {
 			return err
 		}
 		for _, model := range r.cfg.Models {
-			doc, err := spec.Parse([]byte(r.job(model)), "job")
+			doc, err := spec.Parse([]byte(r.jobYAML(model)), "job")
 			if err != nil {
 				return err
 			}
@@ -219,7 +219,7 @@ func (r *partitionsRun) run(ctx context.Context) error {
 			}
 		}
 		if r.live {
-			took, err := timed(func() error { return r.produce(ctx, n, r.cfg.Rows, r.cfg.Rate) })
+			took, err := measureTime(func() error { return r.produce(ctx, n, r.cfg.Rows, r.cfg.Rate) })
 			if err != nil {
 				return err
 			}
@@ -237,7 +237,7 @@ func (r *partitionsRun) run(ctx context.Context) error {
 }
 
 // produce appends rows until the topic holds the given number.
-func (r *partitionsRun) produce(ctx context.Context, n *launch.Local, rows, rate int) error {
+func (r *partitionsRun) produce(ctx context.Context, n *launch.LocalNode, rows, rate int) error {
 	cfg := produce.Config{
 		Topic: "elec2", Partitions: r.partitions, ID: "elec2", Rate: float64(rate),
 		Stdin: bytes.NewReader(bytes.Join(r.lines[:1+rows], nil)), Read: file.Options{Format: file.CSV},
@@ -249,9 +249,9 @@ func (r *partitionsRun) produce(ctx context.Context, n *launch.Local, rows, rate
 	return err
 }
 
-// job returns the YAML of a model's job. The linear model predicts the demand; the others predict whether the price rises.
+// jobYAML returns the YAML of a model's job. The linear model predicts the demand; the others predict whether the price rises.
 // The gate is off, because it has no effect on the progressive loss.
-func (r *partitionsRun) job(model string) string {
+func (r *partitionsRun) jobYAML(model string) string {
 	label, features := "{column: class, type: binary, positive: 1}", "{column: nswdemand}, "
 	if model == tidemill.Linear {
 		label, features = "{column: nswdemand, type: regression}", ""
@@ -267,7 +267,7 @@ features: [%s]
 architecture: {kind: %[1]s}
 train: {until_end: %[5]t%[6]s}
 gate: {mode: off}
-`, model, r.cfg.Rules, label, features, !r.live, rounds.rounds())
+`, model, r.cfg.Rules, label, features, !r.live, rounds.roundsYAML())
 	if r.keyed {
 		text += "time: {column: ts}\n"
 	}
@@ -275,7 +275,7 @@ gate: {mode: off}
 }
 
 // finish waits until a job has trained all rows, ends it if it is live, and returns its final status.
-func (r *partitionsRun) finish(ctx context.Context, n *launch.Local, job string) (jobs.Status, error) {
+func (r *partitionsRun) finish(ctx context.Context, n *launch.LocalNode, job string) (jobs.Status, error) {
 	for rows, endless := int64(r.cfg.Rows), r.live; ; {
 		svc, err := n.Leader(ctx)
 		if err != nil {

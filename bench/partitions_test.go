@@ -29,7 +29,7 @@ func TestPartitions(t *testing.T) {
 }
 
 func TestPartitionsLive(t *testing.T) {
-	testrun.Slow(t, "rows arrive by the clock")
+	testrun.SkipUnlessSlow(t, "rows arrive by the clock")
 	all, err := Partitions(t.Context(), PartitionsConfig{
 		Dir: t.TempDir(), Rows: 600, Round: 16, Partitions: []int{4}, Models: []string{tidemill.Logistic}, Layouts: []string{layoutZipf}, Arrivals: []string{arrivalLive},
 	})

@@ -155,7 +155,7 @@ func (w *peerWriter) write(ctx context.Context, rows int64, progress func(int64)
 		rec := w.clicks.Batch(first, n)
 		err := w.model.Plan.Sparse(ws, &in, rec, nil)
 		if err == nil {
-			err = w.model.Plan.Numeric(ws, &in, rec, nil)
+			err = w.model.Plan.FillDense(ws, &in, rec, nil)
 		}
 		if err == nil {
 			err = w.model.Plan.Labels(&in, rec)
@@ -164,7 +164,7 @@ func (w *peerWriter) write(ctx context.Context, rows int64, progress func(int64)
 			err = fmt.Errorf("%d numbers and %d ids for %d rows: %w", in.Width, len(in.IDs), n, tidemill.ErrInvalid)
 		}
 		if err == nil {
-			err = errors.Join(floats(labels, in.Labels), floats(numbers, in.Dense), lowBits(ids, in.IDs))
+			err = errors.Join(writeFloats(labels, in.Labels), writeFloats(numbers, in.Dense), lowBits(ids, in.IDs))
 		}
 		for i := 0; i < n && err == nil; i++ {
 			line = line[:0]
@@ -200,7 +200,7 @@ func (w *peerWriter) write(ctx context.Context, rows int64, progress func(int64)
 	return nil
 }
 
-func floats(w *bufio.Writer, v []float32) error {
+func writeFloats(w *bufio.Writer, v []float32) error {
 	for _, x := range v {
 		if _, err := w.Write(binary.LittleEndian.AppendUint32(w.AvailableBuffer(), math.Float32bits(x))); err != nil {
 			return err

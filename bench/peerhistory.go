@@ -45,9 +45,9 @@ func (cfg *PeersConfig) comparesHistory() bool {
 	return slices.Contains(cfg.Models, historyModel) && slices.Contains(cfg.Only, "torch")
 }
 
-// histories compares historyModel, a DeepFM with attention over a user's recent items, with its PyTorch equivalent and
+// compareHistoryModel compares historyModel, a DeepFM with attention over a user's recent items, with its PyTorch equivalent and
 // with the same job without those items.
-func (cfg *PeersConfig) histories(ctx context.Context, r *report.Report, env *environment, logf func(string, ...any)) (out []PeerResult, err error) {
+func (cfg *PeersConfig) compareHistoryModel(ctx context.Context, r *report.Report, env *pythonEnv, logf func(string, ...any)) (out []PeerResult, err error) {
 	const torch = "PyTorch, compiled"
 	if cfg.Ratings == "" {
 		return []PeerResult{{Workload: historyModel, Metric: "rows/s", PeerName: torch, Error: "it needs the MovieLens ratings: give --ratings FILE"}}, nil
@@ -68,16 +68,16 @@ func (cfg *PeersConfig) histories(ctx context.Context, r *report.Report, env *en
 			passes[system]++
 			return cfg.Seed + passes[system]
 		}
-		results, err := c.run(ctx, r, env, turns{
+		results, err := c.run(ctx, r, env, passRunners{
 			pairs: cfg.Pairs, rows: rows, logf: logf,
-			own: func() (*pass, error) { return cfg.trainRatings(ctx, ratingsJob(batch, seed(""), true), rows) },
-			peer: func(p *peerSystem) (*pass, error) {
+			own: func() (*passResult, error) { return cfg.trainRatings(ctx, ratingsJob(batch, seed(""), true), rows) },
+			peer: func(p *peerSystem) (*passResult, error) {
 				if p.script == "" {
 					return cfg.trainRatings(ctx, ratingsJob(batch, seed(p.name), false), rows)
 				}
 				seeded := *p
 				seeded.args = slices.Concat(p.args, []string{"--seed", fmt.Sprint(seed(p.name))})
-				return env.run(ctx, &seeded, cfg.Ratings)
+				return env.runPeerPass(ctx, &seeded, cfg.Ratings)
 			},
 		})
 		if err != nil {
@@ -91,16 +91,16 @@ func (cfg *PeersConfig) histories(ctx context.Context, r *report.Report, env *en
 
 // trainRatings runs one training pass over the ratings. The speed excludes the time needed to append the file to the
 // topic.
-func (cfg *PeersConfig) trainRatings(ctx context.Context, job string, rows int64) (*pass, error) {
+func (cfg *PeersConfig) trainRatings(ctx context.Context, job string, rows int64) (*passResult, error) {
 	path := filepath.Join(cfg.Dir, "ratings.yaml")
 	if err := os.WriteFile(path, []byte(job), 0o600); err != nil {
 		return nil, err
 	}
-	t, err := cfg.train(ctx, rows, []string{
+	t, err := cfg.runBenchTrain(ctx, rows, []string{
 		"bench", "train", "--json", "--job", path, "--data", cfg.Ratings, "--rows", fmt.Sprint(rows), "--partitions", "1", "--dir", filepath.Join(cfg.Dir, "stream"),
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &pass{Speed: float64(rows) / (t.Seconds - t.LoadSeconds), CPU: t.CPUSeconds, RSS: float64(t.PeakBytes), Quality: t.AUC}, nil
+	return &passResult{Speed: float64(rows) / (t.Seconds - t.LoadSeconds), CPU: t.CPUSeconds, RSS: float64(t.PeakBytes), Quality: t.AUC}, nil
 }

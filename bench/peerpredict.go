@@ -36,10 +36,10 @@ func (cfg *PeersConfig) comparesInference() bool {
 	return slices.Contains(cfg.Models, predictModel) && slices.Contains(cfg.Only, "onnx")
 }
 
-// predictions compares DeepFM inference with ONNX Runtime, using the same weights and number of threads. Both are
+// compareInference compares DeepFM inference with ONNX Runtime, using the same weights and number of threads. Both are
 // called in-process, without a server. Tidemill gets raw columns, including text. ONNX Runtime gets row indices into
 // its embedding table.
-func (cfg *PeersConfig) predictions(ctx context.Context, env *environment, logf func(string, ...any)) ([]PeerResult, error) {
+func (cfg *PeersConfig) compareInference(ctx context.Context, env *pythonEnv, logf func(string, ...any)) ([]PeerResult, error) {
 	name := fmt.Sprintf("%s/rows=%d", predictModel, predictRows)
 	res := PeerResult{Workload: name, Metric: "rows/s", PeerName: "ONNX Runtime"}
 	if err := env.missing["onnx"]; err != nil {
@@ -70,13 +70,13 @@ func (cfg *PeersConfig) predictions(ctx context.Context, env *environment, logf 
 		return nil, err
 	}
 	rival := &peerSystem{"ONNX Runtime", "onnx", "onnx_peer.py", []string{"--threads", fmt.Sprint(runtime.GOMAXPROCS(0)), "--seconds", fmt.Sprint(predictFor.Seconds())}}
-	var own, other []*pass
+	var own, other []*passResult
 	for round := range cfg.Pairs {
-		speed, err := predicted(ctx, m, requests)
+		speed, err := measurePredictRate(ctx, m, requests)
 		if err != nil {
 			return nil, err
 		}
-		p, err := env.run(ctx, rival, dir)
+		p, err := env.runPeerPass(ctx, rival, dir)
 		if err != nil {
 			if ctx.Err() != nil {
 				return nil, err
@@ -84,18 +84,18 @@ func (cfg *PeersConfig) predictions(ctx context.Context, env *environment, logf 
 			res.Error = err.Error()
 			return []PeerResult{res}, nil
 		}
-		own, other = append(own, &pass{Speed: speed}), append(other, p)
+		own, other = append(own, &passResult{Speed: speed}), append(other, p)
 		logf("%s: round %d of %d: %.0f rows/s, ONNX Runtime %.0f", name, round+1, cfg.Pairs, speed, p.Speed)
 	}
-	out := compare(own, other)
+	out := comparePasses(own, other)
 	out.Workload, out.Metric, out.PeerName = res.Workload, res.Metric, res.PeerName
 	out.QualityMetric, out.TidemillQuality = "furthest from the other's predictions", nil
 	out.TidemillRSS, out.PeerRSS, out.TidemillCPU, out.PeerCPU = nil, nil, nil, nil
 	return []PeerResult{out}, nil
 }
 
-// predicted runs one caller per processor and returns the total number of rows predicted per second.
-func predicted(ctx context.Context, m *predict.Model, requests []arrow.RecordBatch) (float64, error) {
+// measurePredictRate runs one caller per processor and returns the total number of rows predicted per second.
+func measurePredictRate(ctx context.Context, m *predict.Model, requests []arrow.RecordBatch) (float64, error) {
 	var g errgroup.Group
 	callers := runtime.GOMAXPROCS(0)
 	rows := make([]int64, callers)
@@ -132,7 +132,7 @@ func writePredictions(dir string, files *snapshot.VersionFiles, m *predict.Model
 		return fmt.Errorf("the rows for peers cannot be written: %w", err)
 	}
 	w := &peerWriter{dir: dir}
-	err := w.predictions(files, m, requests)
+	err := w.writeInferenceData(files, m, requests)
 	err2 := w.close()
 	if err == nil {
 		err = err2
@@ -143,13 +143,13 @@ func writePredictions(dir string, files *snapshot.VersionFiles, m *predict.Model
 	return nil
 }
 
-func (w *peerWriter) predictions(files *snapshot.VersionFiles, m *predict.Model, requests []arrow.RecordBatch) error {
+func (w *peerWriter) writeInferenceData(files *snapshot.VersionFiles, m *predict.Model, requests []arrow.RecordBatch) error {
 	table := &files.Tables[0]
-	if err := w.floats(table.Name, []int{len(table.IDs), table.Dim}, table.Weights); err != nil {
+	if err := w.writeFloatArray(table.Name, []int{len(table.IDs), table.Dim}, table.Weights); err != nil {
 		return err
 	}
 	for _, t := range files.Tensors {
-		if err := w.floats(t.Name, t.Shape, t.Values); err != nil {
+		if err := w.writeFloatArray(t.Name, t.Shape, t.Values); err != nil {
 			return err
 		}
 	}
@@ -165,7 +165,7 @@ func (w *peerWriter) predictions(files *snapshot.VersionFiles, m *predict.Model,
 		var in engine.Inputs
 		err := plan.Sparse(work, &in, rows, state)
 		if err == nil {
-			err = plan.Numeric(work, &in, rows, state)
+			err = plan.FillDense(work, &in, rows, state)
 		}
 		if err == nil {
 			want, err = scorer.Predict(want, rows)
@@ -183,22 +183,22 @@ func (w *peerWriter) predictions(files *snapshot.VersionFiles, m *predict.Model,
 		numbers = append(numbers, in.Dense...)
 	}
 	n := len(requests)
-	out, err := w.open("ids.npy", npyHeader("i8", shapeOf(n, predictRows, workload.Categories)))
+	out, err := w.open("ids.npy", npyHeader("i8", formatShape(n, predictRows, workload.Categories)))
 	if err != nil {
 		return err
 	}
 	if _, err := out.Write(places); err != nil {
 		return err
 	}
-	if err := w.floats("x", []int{n, predictRows, workload.Numbers}, numbers); err != nil {
+	if err := w.writeFloatArray("x", []int{n, predictRows, workload.Numbers}, numbers); err != nil {
 		return err
 	}
-	return w.floats("want", []int{n, predictRows}, want)
+	return w.writeFloatArray("want", []int{n, predictRows}, want)
 }
 
-// floats writes a float32 array to the file name.npy.
-func (w *peerWriter) floats(name string, shape []int, values []float32) error {
-	out, err := w.open(name+".npy", npyHeader("f4", shapeOf(shape...)))
+// writeFloatArray writes a float32 array to the file name.npy.
+func (w *peerWriter) writeFloatArray(name string, shape []int, values []float32) error {
+	out, err := w.open(name+".npy", npyHeader("f4", formatShape(shape...)))
 	if err != nil {
 		return err
 	}
@@ -212,8 +212,8 @@ func (w *peerWriter) floats(name string, shape []int, values []float32) error {
 	return nil
 }
 
-// shapeOf formats a shape as the contents of a Python tuple.
-func shapeOf(n ...int) string {
+// formatShape formats a shape as the contents of a Python tuple.
+func formatShape(n ...int) string {
 	var b strings.Builder
 	for _, n := range n {
 		fmt.Fprintf(&b, "%d,", n)

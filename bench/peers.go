@@ -108,8 +108,8 @@ type PeerResult struct {
 	Error       string   `json:"error,omitempty"`
 }
 
-// pass holds the measurements of one training pass of one system.
-type pass struct {
+// passResult holds the measurements of one training pass of one system.
+type passResult struct {
 	Speed   float64 `json:"rows_per_second"`
 	CPU     float64 `json:"cpu_seconds"`
 	RSS     float64 `json:"max_rss_bytes"`
@@ -217,7 +217,7 @@ func (cfg *PeersConfig) comparisons() []comparison {
 // take turns, and each pass runs in its own process. If a peer cannot be installed or run, its result holds the error.
 // Peers itself fails only if no comparison is possible.
 func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, error) {
-	if err := cfg.complete(); err != nil {
+	if err := cfg.applyDefaults(); err != nil {
 		return nil, nil, err
 	}
 	r := report.New("peers", fmt.Sprintf("Tidemill and other systems take turns making one pass over the same %d rows of clicks, %d times each; every pass runs in its own process.", cfg.Rows, cfg.Pairs))
@@ -273,10 +273,10 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 		}
 	}
 	for _, c := range comparisons {
-		results, err := c.run(ctx, r, env, turns{
+		results, err := c.run(ctx, r, env, passRunners{
 			pairs: cfg.Pairs, rows: cfg.Rows, logf: logf,
-			own:  func() (*pass, error) { return cfg.tidemill(ctx, &c, rows) },
-			peer: func(p *peerSystem) (*pass, error) { return env.run(ctx, p, rows) },
+			own:  func() (*passResult, error) { return cfg.tidemill(ctx, &c, rows) },
+			peer: func(p *peerSystem) (*passResult, error) { return env.runPeerPass(ctx, p, rows) },
 		})
 		if err != nil {
 			return nil, nil, err
@@ -284,21 +284,21 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 		add(results)
 	}
 	if cfg.comparesHistory() {
-		results, err := cfg.histories(ctx, r, env, logf)
+		results, err := cfg.compareHistoryModel(ctx, r, env, logf)
 		if err != nil {
 			return nil, nil, err
 		}
 		add(results)
 	}
 	if cfg.comparesInference() {
-		results, err := cfg.predictions(ctx, env, logf)
+		results, err := cfg.compareInference(ctx, env, logf)
 		if err != nil {
 			return nil, nil, err
 		}
 		add(results)
 	}
 	if gemm {
-		results, err := cfg.gemm(ctx, env, logf)
+		results, err := cfg.compareGEMM(ctx, env, logf)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -315,12 +315,12 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 	return out, r.Done(), nil
 }
 
-func (cfg *PeersConfig) complete() error {
+func (cfg *PeersConfig) applyDefaults() error {
 	if cfg.Binary == "" || cfg.Dir == "" || cfg.Venv == "" {
 		return tidemill.Invalid("the program, the directory or the Python environment is missing", "set Binary, Dir and Venv")
 	}
-	or(&cfg.Rows, DefaultPeerRows)
-	or(&cfg.Pairs, DefaultPeerPairs)
+	setDefault(&cfg.Rows, DefaultPeerRows)
+	setDefault(&cfg.Pairs, DefaultPeerPairs)
 	if len(cfg.Models) == 0 {
 		cfg.Models = PeerModels()
 	}
@@ -364,19 +364,19 @@ func (cfg *PeersConfig) complete() error {
 	return nil
 }
 
-// turns holds the size of a comparison and the functions that run one pass of each system.
-type turns struct {
+// passRunners holds the size of a comparison and the functions that run one pass of each system.
+type passRunners struct {
 	pairs int   // number of passes per system
 	rows  int64 // rows per pass
-	own   func() (*pass, error)
-	peer  func(*peerSystem) (*pass, error)
+	own   func() (*passResult, error)
+	peer  func(*peerSystem) (*passResult, error)
 	logf  func(format string, args ...any)
 }
 
 // run runs all systems of the comparison in rounds. The system that goes first rotates from round to round.
-func (c *comparison) run(ctx context.Context, r *report.Report, env *environment, t turns) ([]PeerResult, error) {
+func (c *comparison) run(ctx context.Context, r *report.Report, env *pythonEnv, t passRunners) ([]PeerResult, error) {
 	n := 1 + len(c.peers)
-	passes := make([][]*pass, n) // passes[system][round], where system 0 is Tidemill; nil for a failed pass
+	passes := make([][]*passResult, n) // passes[system][round], where system 0 is Tidemill; nil for a failed pass
 	failed := make([]error, n)
 	for i, p := range c.peers {
 		failed[i+1] = env.missing[p.lock]
@@ -402,7 +402,7 @@ func (c *comparison) run(ctx context.Context, r *report.Report, env *environment
 				passes[i] = append(passes[i], nil)
 				continue
 			}
-			var p *pass
+			var p *passResult
 			var err error
 			if i == 0 {
 				p, err = t.own()
@@ -428,7 +428,7 @@ func (c *comparison) run(ctx context.Context, r *report.Report, env *environment
 	}
 	var out []PeerResult
 	for i, p := range c.peers {
-		res := compare(passes[0], passes[i+1])
+		res := comparePasses(passes[0], passes[i+1])
 		res.Workload, res.Metric, res.PeerName, res.QualityMetric = c.name, "rows/s", p.name, qualityMetric
 		if failed[i+1] != nil {
 			res.Error = failed[i+1].Error()
@@ -438,9 +438,9 @@ func (c *comparison) run(ctx context.Context, r *report.Report, env *environment
 	return out, nil
 }
 
-// compare pairs the passes of two systems by round and summarizes them. A round in which either pass is missing yields
+// comparePasses pairs the passes of two systems by round and summarizes them. A round in which either pass is missing yields
 // no ratio.
-func compare(own, other []*pass) PeerResult {
+func comparePasses(own, other []*passResult) PeerResult {
 	var ratios []float64
 	for k := range own {
 		if own[k] != nil && other[k] != nil && other[k].Speed > 0 {
@@ -448,7 +448,7 @@ func compare(own, other []*pass) PeerResult {
 		}
 	}
 	res := PeerResult{Pairs: len(ratios), RatioMin: nilIfNaN(report.Quantile(ratios, 0)), RatioMedian: nilIfNaN(report.Median(ratios)), RatioMax: nilIfNaN(report.Quantile(ratios, 1))}
-	of := func(passes []*pass, figure func(*pass) float64) *float64 {
+	of := func(passes []*passResult, figure func(*passResult) float64) *float64 {
 		var v []float64
 		for _, p := range passes {
 			if p != nil {
@@ -457,10 +457,10 @@ func compare(own, other []*pass) PeerResult {
 		}
 		return nilIfNaN(report.Median(v))
 	}
-	speed := func(p *pass) float64 { return p.Speed }
-	quality := func(p *pass) float64 { return p.Quality }
-	rss := func(p *pass) float64 { return p.RSS }
-	cpu := func(p *pass) float64 { return p.CPU }
+	speed := func(p *passResult) float64 { return p.Speed }
+	quality := func(p *passResult) float64 { return p.Quality }
+	rss := func(p *passResult) float64 { return p.RSS }
+	cpu := func(p *passResult) float64 { return p.CPU }
 	res.Tidemill, res.Peer = of(own, speed), of(other, speed)
 	res.TidemillQuality, res.PeerQuality = of(own, quality), of(other, quality)
 	res.TidemillRSS, res.PeerRSS = of(own, rss), of(other, rss)
@@ -482,7 +482,7 @@ func nilIfNaN(v float64) *float64 {
 }
 
 // tidemill runs one pass of Tidemill in a new process. rows is the directory that holds the peers' rows.
-func (cfg *PeersConfig) tidemill(ctx context.Context, c *comparison, rows string) (*pass, error) {
+func (cfg *PeersConfig) tidemill(ctx context.Context, c *comparison, rows string) (*passResult, error) {
 	cores := fmt.Sprint(runtime.GOMAXPROCS(0))
 	precision := cmp.Or(c.job.Precision, tidemill.Float32)
 	args := []string{"bench", "train", "--json", "--engine", c.job.Engine, "--model", c.job.Model, "--optimizer", c.job.Optimizer, "--batch", fmt.Sprint(c.job.Batch),
@@ -491,15 +491,15 @@ func (cfg *PeersConfig) tidemill(ctx context.Context, c *comparison, rows string
 	if c.parquet {
 		args = append(args, "--data", filepath.Join(rows, parquetName))
 	}
-	t, err := cfg.train(ctx, cfg.Rows, args)
+	t, err := cfg.runBenchTrain(ctx, cfg.Rows, args)
 	if err != nil {
 		return nil, err
 	}
-	return &pass{Speed: t.RowsPerSecond, CPU: t.CPUSeconds, RSS: float64(t.PeakBytes), Quality: t.AUC}, nil
+	return &passResult{Speed: t.RowsPerSecond, CPU: t.CPUSeconds, RSS: float64(t.PeakBytes), Quality: t.AUC}, nil
 }
 
-// train runs "tidemill bench train --json" with the full argument list args, and checks the number of rows trained.
-func (cfg *PeersConfig) train(ctx context.Context, rows int64, args []string) (*TrainResult, error) {
+// runBenchTrain runs "tidemill bench train --json" with the full argument list args, and checks the number of rows trained.
+func (cfg *PeersConfig) runBenchTrain(ctx context.Context, rows int64, args []string) (*TrainResult, error) {
 	out, err := process.Run(ctx, cfg.Binary, args...)
 	if err != nil {
 		return nil, err
@@ -512,15 +512,15 @@ func (cfg *PeersConfig) train(ctx context.Context, rows int64, args []string) (*
 }
 
 // command returns the command that runs a peer's script. The strings in more are appended to the script's arguments.
-func (e *environment) command(ctx context.Context, p *peerSystem, rows string, more ...string) *exec.Cmd {
+func (e *pythonEnv) command(ctx context.Context, p *peerSystem, rows string, more ...string) *exec.Cmd {
 	args := slices.Concat([]string{filepath.Join(e.scripts, p.script), "--rows", rows, "--bits", fmt.Sprint(PeerBits)}, p.args, more)
 	cmd := exec.CommandContext(ctx, e.python, args...)
 	cmd.Env = append(os.Environ(), "TF_CPP_MIN_LOG_LEVEL=2")
 	return cmd
 }
 
-// run runs one pass of a peer.
-func (e *environment) run(ctx context.Context, p *peerSystem, rows string) (*pass, error) {
+// runPeerPass runs one pass of a peer.
+func (e *pythonEnv) runPeerPass(ctx context.Context, p *peerSystem, rows string) (*passResult, error) {
 	cmd := e.command(ctx, p, rows)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
@@ -528,7 +528,7 @@ func (e *environment) run(ctx context.Context, p *peerSystem, rows string) (*pas
 	if err != nil {
 		return nil, fmt.Errorf("it failed: %s: %w", whyFailed(err, stderr.String()), tidemill.ErrUnavailable)
 	}
-	var got pass
+	var got passResult
 	if err := json.Unmarshal([]byte(peerenv.LastLine(string(out))), &got); err != nil || got.Speed <= 0 {
 		return nil, fmt.Errorf("unexpected output %q: %w", peerenv.LastLine(string(out)), tidemill.ErrCorrupt)
 	}
@@ -552,8 +552,8 @@ func whyFailed(err error, stderr string) string {
 	return why
 }
 
-// gemm compares Tidemill's matrix products with those of OpenBLAS at the same instruction level.
-func (cfg *PeersConfig) gemm(ctx context.Context, env *environment, logf func(string, ...any)) ([]PeerResult, error) {
+// compareGEMM compares Tidemill's matrix products with those of OpenBLAS at the same instruction level.
+func (cfg *PeersConfig) compareGEMM(ctx context.Context, env *pythonEnv, logf func(string, ...any)) ([]PeerResult, error) {
 	var levels []kernel.Level
 	for _, l := range kernel.Levels() {
 		if coreTypes[l] != "" {
@@ -582,17 +582,17 @@ func (cfg *PeersConfig) gemm(ctx context.Context, env *environment, logf func(st
 	var out []PeerResult
 	for _, l := range levels {
 		for _, p := range Products() {
-			var own, other []*pass
+			var own, other []*passResult
 			for _, r := range rounds {
-				for s, to := range map[string]*[]*pass{l.String(): &own, "openblas-" + strings.ToLower(coreTypes[l]): &other} {
+				for s, to := range map[string]*[]*passResult{l.String(): &own, "openblas-" + strings.ToLower(coreTypes[l]): &other} {
 					if v := nilIfNaN(r.Median(kernelName(s, p), "GFLOP/s")); v != nil {
-						*to = append(*to, &pass{Speed: *v})
+						*to = append(*to, &passResult{Speed: *v})
 					} else {
 						*to = append(*to, nil)
 					}
 				}
 			}
-			res := compare(own, other)
+			res := comparePasses(own, other)
 			res.Workload, res.Metric, res.PeerName = "gemm/"+kernelName(l.String(), p), "GFLOP/s", "OpenBLAS "+coreTypes[l]
 			res.TidemillQuality, res.PeerQuality, res.TidemillRSS, res.PeerRSS, res.TidemillCPU, res.PeerCPU = nil, nil, nil, nil, nil, nil
 			if res.Pairs == 0 {

@@ -6,18 +6,18 @@ import (
 	"github.com/tidemill/tidemill/internal/peerenv"
 )
 
-// environment is a Python environment in which peers run; see peerenv.Env.
-type environment struct {
+// pythonEnv is a Python environment in which peers run; see peerenv.Env.
+type pythonEnv struct {
 	python  string
 	scripts string
 	missing map[string]error
 }
 
 // setUp returns the environment that peerenv.SetUp prepares.
-func setUp(ctx context.Context, venv, python, scripts string, locks []string, logf func(string)) (*environment, error) {
+func setUp(ctx context.Context, venv, python, scripts string, locks []string, logf func(string)) (*pythonEnv, error) {
 	e, err := peerenv.SetUp(ctx, venv, python, scripts, locks, logf)
 	if err != nil {
 		return nil, err
 	}
-	return &environment{python: e.Python, scripts: e.Scripts, missing: e.Missing}, nil
+	return &pythonEnv{python: e.Python, scripts: e.Scripts, missing: e.Missing}, nil
 }

@@ -29,7 +29,7 @@ type peerTask struct {
 type taskMessage struct {
 	Proxy string `json:"proxy"`
 	Clock string `json:"clock"`
-	pass
+	passResult
 
 	from  *peerTask
 	ended string // why the task has ended; empty while it runs
@@ -37,7 +37,7 @@ type taskMessage struct {
 
 // runDelayed runs one pass of a peer that has several processes, behind a delay. It is an error if fewer than leastBytes pass the
 // proxies during the timed part.
-func (e *environment) runDelayed(ctx context.Context, p *peerSystem, rows string, tasks int, delay time.Duration, leastBytes int64) (*pass, error) {
+func (e *pythonEnv) runDelayed(ctx context.Context, p *peerSystem, rows string, tasks int, delay time.Duration, leastBytes int64) (*passResult, error) {
 	shared, err := os.MkdirTemp(e.scripts, "shared-")
 	if err != nil {
 		return nil, err
@@ -57,7 +57,7 @@ func (e *environment) runDelayed(ctx context.Context, p *peerSystem, rows string
 			return nil, fmt.Errorf("start task %d: %w", i, err)
 		}
 		pids = append(pids, t.cmd.Process.Pid)
-		readers.Go(func() { t.read(ctx, messages) })
+		readers.Go(func() { t.forwardMessages(ctx, messages) })
 	}
 	got, err := serveTasks(ctx, messages, network, pids)
 	if err == nil && got.Bytes < float64(leastBytes) {
@@ -80,8 +80,8 @@ func (t *peerTask) start() (err error) {
 	return t.cmd.Start()
 }
 
-// read forwards the task's messages, followed by a notice of its exit. It returns when the process has exited.
-func (t *peerTask) read(ctx context.Context, messages chan<- taskMessage) {
+// forwardMessages forwards the task's messages, followed by a notice of its exit. It returns when the process has exited.
+func (t *peerTask) forwardMessages(ctx context.Context, messages chan<- taskMessage) {
 	send := func(m taskMessage) {
 		select {
 		case messages <- m:
@@ -102,9 +102,9 @@ func (t *peerTask) read(ctx context.Context, messages chan<- taskMessage) {
 
 // serveTasks answers the tasks' requests until one prints the result. The result's bytes, processor time and memory are those of
 // all tasks, and the processor time includes the proxies.
-func serveTasks(ctx context.Context, messages <-chan taskMessage, network *delaynet.Network, pids []int) (*pass, error) {
+func serveTasks(ctx context.Context, messages <-chan taskMessage, network *delaynet.Network, pids []int) (*passResult, error) {
 	var proxies []*delaynet.Proxy
-	clocks := map[string]pass{} // resource counters, sampled at the tasks' "start" and "stop" messages
+	clocks := map[string]passResult{} // resource counters, sampled at the tasks' "start" and "stop" messages
 	for {
 		var m taskMessage
 		select {
@@ -124,12 +124,12 @@ func serveTasks(ctx context.Context, messages <-chan taskMessage, network *delay
 			proxies = append(proxies, p)
 			_, _ = fmt.Fprintln(m.from.stdin, p.Addr())
 		case m.Clock != "":
-			clocks[m.Clock] = pass{Bytes: float64(bytesOf(proxies...)), CPU: sumOf(pids, cpuSecondsOf) + process.CPUSeconds(), RSS: float64(sumOf(pids, residentBytesOf))}
+			clocks[m.Clock] = passResult{Bytes: float64(proxiedBytes(proxies...)), CPU: sumOverProcesses(pids, cpuSecondsOf) + process.CPUSeconds(), RSS: float64(sumOverProcesses(pids, residentBytesOf))}
 			_, _ = fmt.Fprintln(m.from.stdin)
 		case m.Speed > 0:
 			start, stop := clocks["start"], clocks["stop"]
 			m.Bytes, m.CPU, m.RSS = stop.Bytes-start.Bytes, stop.CPU-start.CPU, stop.RSS
-			return &m.pass, nil
+			return &m.passResult, nil
 		}
 	}
 }

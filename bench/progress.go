@@ -19,8 +19,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// progress tracks a job's record and the number of examples that each parameter server has applied.
-type progress struct {
+// progressTracker tracks a job's record and the number of examples that each parameter server has applied.
+type progressTracker struct {
 	f     *fleet
 	job   string
 	every time.Duration
@@ -29,7 +29,7 @@ type progress struct {
 	asg      tidemill.Assignment // newest record of the job
 	applied  map[string]int64    // last example count read from each parameter server, by node name
 	rows     int64               // highest example count seen so far
-	waiters  map[*recovery]bool
+	waiters  map[*pendingRecovery]bool
 	changed  chan struct{} // closed and replaced when the job's record or the example count changes
 	follower sync.WaitGroup
 }
@@ -37,18 +37,18 @@ type progress struct {
 // sampleInterval is the polling interval for measurements of time.
 const sampleInterval = 20 * time.Millisecond
 
-// recovery is a pending wait for training to resume without the processes that a fault has ended.
-type recovery struct {
+// pendingRecovery is a pending wait for training to resume without the processes that a fault has ended.
+type pendingRecovery struct {
 	since   time.Time
 	gone    map[string]bool // cluster members that must no longer own any part of the job
 	settled bool            // true once the job's record names none of the ended processes
 	done    chan time.Duration
 }
 
-// follow tracks a job's progress until ctx ends. It polls the parameter servers at the interval every, which sets the
+// trackProgress tracks a job's progress until ctx ends. It polls the parameter servers at the interval every, which sets the
 // resolution of recovery times. Each poll costs about a millisecond of CPU time.
-func follow(ctx context.Context, f *fleet, job string, every time.Duration) (*progress, error) {
-	p := &progress{f: f, job: job, every: every, applied: map[string]int64{}, waiters: map[*recovery]bool{}, changed: make(chan struct{})}
+func trackProgress(ctx context.Context, f *fleet, job string, every time.Duration) (*progressTracker, error) {
+	p := &progressTracker{f: f, job: job, every: every, applied: map[string]int64{}, waiters: map[*pendingRecovery]bool{}, changed: make(chan struct{})}
 	nc, err := broker.Dial(ctx, f.streamURL(), broker.DialConfig{Name: "progress"})
 	if err != nil {
 		return nil, err
@@ -72,19 +72,19 @@ func follow(ctx context.Context, f *fleet, job string, every time.Duration) (*pr
 			if e.Deleted || e.Key != wire.JobPrefix+p.job || json.Unmarshal(e.Value, &a) != nil {
 				continue
 			}
-			p.assigned(a)
+			p.setAssignment(a)
 		}
 	})
 	for _, s := range f.withRole(node.RolePS) {
-		p.follower.Go(func() { p.sample(ctx, s) })
+		p.follower.Go(func() { p.pollServer(ctx, s) })
 	}
 	return p, nil
 }
 
 // wait blocks until all tracking goroutines have exited.
-func (p *progress) wait() { p.follower.Wait() }
+func (p *progressTracker) wait() { p.follower.Wait() }
 
-func (p *progress) assigned(a tidemill.Assignment) {
+func (p *progressTracker) setAssignment(a tidemill.Assignment) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if a.Seq < p.asg.Seq {
@@ -106,20 +106,20 @@ func (p *progress) assigned(a tidemill.Assignment) {
 		}
 		w.settled = complete && !rest
 	}
-	p.signal()
+	p.wakeWaiters()
 }
 
 // rewind resets the tracked progress. A restore needs this, because it moves the job's record and example count
 // backward.
-func (p *progress) rewind() {
+func (p *progressTracker) rewind() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.asg.Seq, p.rows = 0, 0
 	clear(p.applied)
 }
 
-// sample polls the example count of one parameter server until ctx ends.
-func (p *progress) sample(ctx context.Context, s *fleetNode) {
+// pollServer polls the example count of one parameter server until ctx ends.
+func (p *progressTracker) pollServer(ctx context.Context, s *fleetNode) {
 	for retry.Sleep(ctx, p.every) {
 		_, info, up := s.process()
 		if !up || info.HTTP == "" {
@@ -129,19 +129,19 @@ func (p *progress) sample(ctx context.Context, s *fleetNode) {
 		m, err := process.Scrape(sctx, "http://"+info.HTTP+"/metrics")
 		cancel()
 		if err == nil {
-			p.at(s.name, int64(m.Sum("tidemill_ps_examples", fmt.Sprintf("job=%q", p.job))), time.Now())
+			p.recordExamples(s.name, int64(m.Sum("tidemill_ps_examples", fmt.Sprintf("job=%q", p.job))), time.Now())
 		}
 	}
 }
 
-func (p *progress) at(name string, examples int64, now time.Time) {
+func (p *progressTracker) recordExamples(name string, examples int64, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	was, known := p.applied[name]
 	p.applied[name] = examples
 	if examples > p.rows {
 		p.rows = examples
-		p.signal()
+		p.wakeWaiters()
 	}
 	if !known || examples <= was || examples <= p.asg.Examples {
 		return // no new examples, or the shards were only reloaded from a snapshot
@@ -154,36 +154,36 @@ func (p *progress) at(name string, examples int64, now time.Time) {
 	}
 }
 
-// signal wakes all waiting goroutines. The caller must hold mu.
-func (p *progress) signal() {
+// wakeWaiters wakes all waiting goroutines. The caller must hold mu.
+func (p *progressTracker) wakeWaiters() {
 	close(p.changed)
 	p.changed = make(chan struct{})
 }
 
-// members returns the member ids of the named nodes that lead the job or own one of its lanes or shards.
-func (p *progress) members(names ...string) map[string]bool {
+// activeMembers returns the member ids of the named nodes that lead the job or own one of its lanes or shards.
+func (p *progressTracker) activeMembers(names ...string) map[string]bool {
 	a := p.assignment()
 	out := map[string]bool{}
 	for _, n := range names {
-		for _, id := range ownersOf(&a, n) {
+		for _, id := range owningMembers(&a, n) {
 			out[id] = true
 		}
-		if memberOf(a.Leader.ID, n) {
+		if isMemberOfNode(a.Leader.ID, n) {
 			out[a.Leader.ID] = true
 		}
 	}
 	return out
 }
 
-// memberOf reports whether a member id belongs to a process of the named node. Member ids begin with the node's name.
-func memberOf(id, name string) bool { return strings.HasPrefix(id, name+"-") }
+// isMemberOfNode reports whether a member id belongs to a process of the named node. Member ids begin with the node's name.
+func isMemberOfNode(id, name string) bool { return strings.HasPrefix(id, name+"-") }
 
-// ownersOf returns the member ids of the named node that own a partition or shard.
-func ownersOf(a *tidemill.Assignment, name string) []string {
+// owningMembers returns the member ids of the named node that own a partition or shard.
+func owningMembers(a *tidemill.Assignment, name string) []string {
 	var out []string
 	for _, owners := range [][]tidemill.Owner{a.Partitions, a.Shards} {
 		for _, o := range owners {
-			if memberOf(o.Member, name) && !slices.Contains(out, o.Member) {
+			if isMemberOfNode(o.Member, name) && !slices.Contains(out, o.Member) {
 				out = append(out, o.Member)
 			}
 		}
@@ -191,11 +191,11 @@ func ownersOf(a *tidemill.Assignment, name string) []string {
 	return out
 }
 
-// after begins a background wait for training to resume without the given members, whose processes have ended. When the
+// beginRecoveryWait begins a background wait for training to resume without the given members, whose processes have ended. When the
 // job's record has replaced them and a further batch is applied, the channel done receives the time elapsed since the
 // given start time. Calling stop cancels the wait.
-func (p *progress) after(since time.Time, gone map[string]bool) (done <-chan time.Duration, stop func()) {
-	w := &recovery{since: since, gone: gone, settled: len(gone) == 0, done: make(chan time.Duration, 1)}
+func (p *progressTracker) beginRecoveryWait(since time.Time, gone map[string]bool) (done <-chan time.Duration, stop func()) {
+	w := &pendingRecovery{since: since, gone: gone, settled: len(gone) == 0, done: make(chan time.Duration, 1)}
 	p.mu.Lock()
 	p.waiters[w] = true
 	if w.settled {
@@ -209,9 +209,9 @@ func (p *progress) after(since time.Time, gone map[string]bool) (done <-chan tim
 	}
 }
 
-// until waits until the given condition is true. It passes the condition the job's newest record and the highest
+// waitUntil waits until the given condition is true. It passes the condition the job's newest record and the highest
 // example count seen.
-func (p *progress) until(ctx context.Context, what string, holds func(a tidemill.Assignment, rows int64) bool) error {
+func (p *progressTracker) waitUntil(ctx context.Context, what string, holds func(a tidemill.Assignment, rows int64) bool) error {
 	for {
 		p.mu.Lock()
 		ok, changed := holds(p.asg, p.rows), p.changed
@@ -236,13 +236,13 @@ func (p *progress) until(ctx context.Context, what string, holds func(a tidemill
 	}
 }
 
-// trained waits until the job has trained the wanted number of rows. It gives up if any tenth of those rows exceeds the
+// awaitTrained waits until the job has trained the wanted number of rows. It gives up if any tenth of those rows exceeds the
 // timeout patience: a job on a busy machine may be slow, but it must not stall.
-func (p *progress) trained(ctx context.Context, want int64, patience time.Duration) error {
+func (p *progressTracker) awaitTrained(ctx context.Context, want int64, patience time.Duration) error {
 	what := fmt.Sprintf("all %d rows to be trained", want)
 	for tenths := int64(1); tenths <= 10; tenths++ {
 		step, cancel := context.WithTimeout(ctx, patience)
-		err := p.until(step, what, func(_ tidemill.Assignment, rows int64) bool { return rows >= want*tenths/10 })
+		err := p.waitUntil(step, what, func(_ tidemill.Assignment, rows int64) bool { return rows >= want*tenths/10 })
 		cancel()
 		if err != nil {
 			return err
@@ -252,7 +252,7 @@ func (p *progress) trained(ctx context.Context, want int64, patience time.Durati
 }
 
 // assignment returns the newest known record of the job.
-func (p *progress) assignment() tidemill.Assignment {
+func (p *progressTracker) assignment() tidemill.Assignment {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.asg

@@ -23,13 +23,13 @@ func TestASlowJobIsAwaitedAndAStalledOneIsNot(t *testing.T) {
 		{"stalled before the last row", time.Millisecond, want - 1, context.DeadlineExceeded},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			p := &progress{applied: map[string]int64{}, changed: make(chan struct{})}
+			p := &progressTracker{applied: map[string]int64{}, changed: make(chan struct{})}
 			go func() {
 				for rows := int64(1); rows <= c.stopsAt && retry.Sleep(t.Context(), c.perRow); rows++ {
-					p.at("ps", rows, time.Now())
+					p.recordExamples("ps", rows, time.Now())
 				}
 			}()
-			if err := p.trained(t.Context(), want, patience); !errors.Is(err, c.err) {
+			if err := p.awaitTrained(t.Context(), want, patience); !errors.Is(err, c.err) {
 				t.Errorf("%s: %v, want %v", c.what, err, c.err)
 			}
 		})

@@ -24,9 +24,9 @@ import (
 	"github.com/tidemill/tidemill/ps"
 )
 
-// pstable is one parameter server with a job that has one table, and the workers that use it. There is no stream and no
+// psFixture is one parameter server with a job that has one table, and the workers that use it. There is no stream and no
 // trainer: each worker has its own partition and pushes arbitrary gradients.
-type pstable struct {
+type psFixture struct {
 	asg     tidemill.Assignment
 	model   *model.Model
 	bucket  *blob.Bucket
@@ -58,13 +58,13 @@ train: {batch: 512, staleness: -1}
 
 // newPSTable starts a parameter server for a table with rows of dim floats, and stores its snapshots under dir. If
 // remote is true, the workers reach the server by gRPC over loopback. The caller must close the result.
-func newPSTable(ctx context.Context, dir string, dim, workers int, remote bool) (*pstable, error) {
+func newPSTable(ctx context.Context, dir string, dim, workers int, remote bool) (*psFixture, error) {
 	doc, err := spec.Parse([]byte(psSpec(dim)), "job")
 	if err != nil {
 		return nil, err
 	}
 	schema := arrow.NewSchema([]arrow.Field{{Name: "y", Type: arrow.PrimitiveTypes.Int8}, {Name: "c", Type: arrow.PrimitiveTypes.Int64}}, nil)
-	t := &pstable{applied: make([]int64, workers)}
+	t := &psFixture{applied: make([]int64, workers)}
 	if t.model, err = model.Compile(doc.Spec, schema); err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func newPSTable(ctx context.Context, dir string, dim, workers int, remote bool) 
 			return nil, err
 		}
 	}
-	if err := t.ready(ctx); err != nil {
+	if err := t.awaitReady(ctx); err != nil {
 		t.close()
 		return nil, err
 	}
@@ -103,7 +103,7 @@ func newPSTable(ctx context.Context, dir string, dim, workers int, remote bool) 
 }
 
 // run runs the server in the background until close is called.
-func (t *pstable) run(ctx context.Context) {
+func (t *psFixture) run(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	assignments := make(chan tidemill.Assignment, 1)
 	assignments <- t.asg
@@ -116,7 +116,7 @@ func (t *pstable) run(ctx context.Context) {
 }
 
 // connect exposes the server by gRPC on a loopback port, and makes the workers use that connection.
-func (t *pstable) connect(ctx context.Context) error {
+func (t *psFixture) connect(ctx context.Context) error {
 	lis, err := (&net.ListenConfig{}).Listen(ctx, "tcp4", "127.0.0.1:0")
 	if err != nil {
 		return fmt.Errorf("no port on loopback: %w: %w", tidemill.ErrUnavailable, err)
@@ -138,8 +138,8 @@ func (t *pstable) connect(ctx context.Context) error {
 	return nil
 }
 
-// ready waits until the server has loaded all shards of the job.
-func (t *pstable) ready(ctx context.Context) error {
+// awaitReady waits until the server has loaded all shards of the job.
+func (t *psFixture) awaitReady(ctx context.Context) error {
 	for {
 		st, err := t.ps.Status(ctx, psJob)
 		if err == nil && st.Ready && st.Shards == len(t.asg.Shards) {
@@ -151,7 +151,7 @@ func (t *pstable) ready(ctx context.Context) error {
 	}
 }
 
-func (t *pstable) close() {
+func (t *psFixture) close() {
 	for i := len(t.down) - 1; i >= 0; i-- {
 		t.down[i]()
 	}
@@ -160,14 +160,14 @@ func (t *pstable) close() {
 
 // psWorker pulls and pushes like the worker of one partition. It is not safe for concurrent use.
 type psWorker struct {
-	t         *pstable
+	t         *psFixture
 	partition int
 	ids       [][]uint64
 	grads     [][]float32
 	reply     wire.PullReply
 }
 
-func (t *pstable) worker(partition, batch int, r *rand.Rand) *psWorker {
+func (t *psFixture) newWorker(partition, batch int, r *rand.Rand) *psWorker {
 	w := &psWorker{t: t, partition: partition, ids: [][]uint64{make([]uint64, batch)}}
 	g := make([]float32, batch*t.model.Layout.Tables[0].Dim)
 	for i := range g {
@@ -201,18 +201,18 @@ func (w *psWorker) push(ctx context.Context) error {
 }
 
 // fill creates the parameter rows for the n most frequent ids.
-func (t *pstable) fill(ctx context.Context, n uint64) error {
+func (t *psFixture) fill(ctx context.Context, n uint64) error {
 	const batch = 8192
 	g, ctx := errgroup.WithContext(ctx)
 	workers := uint64(len(t.applied))
 	for p := range workers {
 		g.Go(func() error {
-			w := t.worker(int(p), batch, rand.New(rand.NewPCG(p, 1)))
+			w := t.newWorker(int(p), batch, rand.New(rand.NewPCG(p, 1)))
 			whole := w.ids[0]
 			for first := p * batch; first < n; first += workers * batch {
 				w.ids[0] = whole[:min(batch, n-first)]
 				for i := range w.ids[0] {
-					w.ids[0][i] = id(first + uint64(i))
+					w.ids[0][i] = idForRank(first + uint64(i))
 				}
 				if err := w.push(ctx); err != nil {
 					return fmt.Errorf("filling the table: %w", err)
@@ -225,11 +225,11 @@ func (t *pstable) fill(ctx context.Context, n uint64) error {
 }
 
 // cut returns the workers' current offsets.
-func (t *pstable) cut() tidemill.Cut { return append(tidemill.Cut{}, t.applied...) }
+func (t *psFixture) cut() tidemill.Cut { return append(tidemill.Cut{}, t.applied...) }
 
 // snapshot writes the snapshot with the given number. It holds the changes since snapshot base, or all rows if base is
 // 0.
-func (t *pstable) snapshot(ctx context.Context, number, base int64, marked func()) (wire.Written, error) {
+func (t *psFixture) snapshot(ctx context.Context, number, base int64, marked func()) (wire.WrittenSnapshotPart, error) {
 	return t.ps.Snapshot(ctx, &wire.SnapshotRequest{
 		Job: psJob, Generation: 1, Number: number, Cut: t.cut(), Base: base, Routes: t.asg.Routes(),
 	}, marked)

@@ -55,15 +55,15 @@ type QualityConfig struct {
 	Cache string
 }
 
-// protocol is a way to compare Tidemill with its peers.
-type protocol struct {
+// evalProtocol is a way to compare Tidemill with its peers.
+type evalProtocol struct {
 	name  string
 	peers peerScript
-	run   func(*trial, context.Context, *QualityResult) error
+	run   func(*qualityTrial, context.Context, *QualityResult) error
 }
 
-// protocols fills in the defaults of cfg and returns the protocols that it names.
-func (cfg *QualityConfig) protocols() ([]protocol, error) {
+// resolveProtocols fills in the defaults of cfg and returns the protocols that it names.
+func (cfg *QualityConfig) resolveProtocols() ([]evalProtocol, error) {
 	if len(cfg.Protocols) == 0 {
 		cfg.Protocols = []string{"online", "holdout"}
 	}
@@ -74,13 +74,13 @@ func (cfg *QualityConfig) protocols() ([]protocol, error) {
 	if cfg.StreamRows <= streamFirst {
 		return nil, tidemill.Invalid("a stream of %d rows ends before the first prediction, which follows row %d", "give a larger --stream-rows", cfg.StreamRows, streamFirst)
 	}
-	all := []protocol{{"online", onlinePeers, (*trial).online}, {"holdout", holdoutPeers, (*trial).holdout}, {"stream", streamPeers, (*trial).stream}}
+	all := []evalProtocol{{"online", onlinePeers, (*qualityTrial).measureOnline}, {"holdout", holdoutPeers, (*qualityTrial).measureHoldout}, {"stream", streamPeers, (*qualityTrial).measureStreaming}}
 	for _, name := range cfg.Protocols {
-		if !slices.ContainsFunc(all, func(p protocol) bool { return p.name == name }) {
+		if !slices.ContainsFunc(all, func(p evalProtocol) bool { return p.name == name }) {
 			return nil, tidemill.Invalid("there is no protocol %q", "choose among online, holdout and stream, or name forecast or anomalies alone", name)
 		}
 	}
-	return slices.DeleteFunc(all, func(p protocol) bool { return !slices.Contains(cfg.Protocols, p.name) }), nil
+	return slices.DeleteFunc(all, func(p evalProtocol) bool { return !slices.Contains(cfg.Protocols, p.name) }), nil
 }
 
 // QualityResult holds the losses on one data set. In the online protocol, each row is predicted before it is learned,
@@ -124,20 +124,20 @@ type QualityResult struct {
 	Runs        []QualityResult `json:"runs,omitempty"`
 }
 
-// share returns loss divided by the constant baseline's loss, or 1 if either was not measured.
-func (r *QualityResult) share(loss *float64) float64 {
+// relativeLoss returns loss divided by the constant baseline's loss, or 1 if either was not measured.
+func (r *QualityResult) relativeLoss(loss *float64) float64 {
 	if loss == nil || r.Constant == nil || *r.Constant == 0 {
 		return 1
 	}
 	return *loss / *r.Constant
 }
 
-// rank returns the sort key for the runs of a data set: the loss relative to the constant baseline, in the first
+// sortKey returns the sort key for the runs of a data set: the loss relative to the constant baseline, in the first
 // protocol that measured both.
-func (r *QualityResult) rank() float64 {
+func (r *QualityResult) sortKey() float64 {
 	switch {
 	case r.Loss != nil:
-		return r.share(r.Loss)
+		return r.relativeLoss(r.Loss)
 	case r.LaterLoss != nil && r.LaterConstant != nil:
 		return *r.LaterLoss / *r.LaterConstant
 	case r.Stream != nil && r.Stream.Loss != nil:
@@ -152,10 +152,10 @@ func combineRuns(runs []QualityResult) QualityResult {
 		return runs[0]
 	}
 	order := slices.Clone(runs)
-	slices.SortStableFunc(order, func(a, b QualityResult) int { return cmp.Compare(a.rank(), b.rank()) })
+	slices.SortStableFunc(order, func(a, b QualityResult) int { return cmp.Compare(a.sortKey(), b.sortKey()) })
 	r, worst := order[(len(order)-1)/2], 0.0
 	for _, run := range runs {
-		worst = max(worst, run.share(run.ServedLoss))
+		worst = max(worst, run.relativeLoss(run.ServedLoss))
 		if run.Error != "" {
 			r.Error = run.Error
 		}
@@ -167,8 +167,8 @@ func combineRuns(runs []QualityResult) QualityResult {
 	return r
 }
 
-// set describes a data set that sets.py generated or that the user supplied.
-type set struct {
+// dataset describes a data set that sets.py generated or that the user supplied.
+type dataset struct {
 	Set     string `json:"set"`
 	File    string `json:"file"`
 	Label   string `json:"label"`
@@ -182,7 +182,7 @@ type set struct {
 // Quality runs `tidemill learn` on tables, giving it only the name of the label, and compares its losses with those of
 // other systems on the same rows.
 func Quality(ctx context.Context, cfg QualityConfig) ([]QualityResult, error) {
-	protocols, err := cfg.protocols()
+	protocols, err := cfg.resolveProtocols()
 	if err != nil {
 		return nil, err
 	}
@@ -209,9 +209,9 @@ func Quality(ctx context.Context, cfg QualityConfig) ([]QualityResult, error) {
 	for seed := cfg.Seed; seed < cfg.Seed+uint64(max(1, cfg.Seeds)); seed++ {
 		one := cfg
 		one.Seed = seed
-		sets := []set{{Set: strings.TrimSuffix(filepath.Base(cfg.File), filepath.Ext(cfg.File)), File: cfg.File, Label: cfg.Label}}
+		sets := []dataset{{Set: strings.TrimSuffix(filepath.Base(cfg.File), filepath.Ext(cfg.File)), File: cfg.File, Label: cfg.Label}}
 		if cfg.File == "" {
-			if sets, err = env.sets(ctx, &one); err != nil {
+			if sets, err = env.generateDatasets(ctx, &one); err != nil {
 				return nil, err
 			}
 		}
@@ -221,7 +221,7 @@ func Quality(ctx context.Context, cfg QualityConfig) ([]QualityResult, error) {
 				cfg.Say("learns " + s.Set)
 				var failures []string
 				for _, p := range protocols {
-					if err := env.measure(ctx, &one, s, p, &r); err != nil {
+					if err := env.runQualityTrial(ctx, &one, s, p, &r); err != nil {
 						failures = append(failures, strings.Split(err.Error(), "\n")...)
 					}
 				}
@@ -243,8 +243,8 @@ func Quality(ctx context.Context, cfg QualityConfig) ([]QualityResult, error) {
 	return out, nil
 }
 
-// sets runs sets.py to generate the tables, and returns their descriptions.
-func (e *environment) sets(ctx context.Context, cfg *QualityConfig) ([]set, error) {
+// generateDatasets runs sets.py to generate the tables, and returns their descriptions.
+func (e *pythonEnv) generateDatasets(ctx context.Context, cfg *QualityConfig) ([]dataset, error) {
 	if err := e.missing["tables"]; err != nil {
 		return nil, err
 	}
@@ -260,9 +260,9 @@ func (e *environment) sets(ctx context.Context, cfg *QualityConfig) ([]set, erro
 	if err != nil {
 		return nil, tidemill.Invalid("cannot generate the tables: %s", "check that the folder given with --data contains them, or choose others with --sets", peerenv.LastLine(stderr.String()))
 	}
-	var out []set
+	var out []dataset
 	for line := range bytes.Lines(text) {
-		var s set
+		var s dataset
 		if err := json.Unmarshal(line, &s); err != nil {
 			return nil, fmt.Errorf("sets.py: %w", err)
 		}
@@ -271,17 +271,17 @@ func (e *environment) sets(ctx context.Context, cfg *QualityConfig) ([]set, erro
 	return out, nil
 }
 
-// trial is the evaluation of one table under one protocol.
-type trial struct {
-	env   *environment
+// qualityTrial is the evaluation of one table under one protocol.
+type qualityTrial struct {
+	env   *pythonEnv
 	cfg   *QualityConfig
-	set   set
+	set   dataset
 	table *tableload.Table
 	label tidemill.LabelSpec
 }
 
-// measure runs a protocol on a table, and adds its figures to r.
-func (e *environment) measure(ctx context.Context, cfg *QualityConfig, s set, p protocol, r *QualityResult) error {
+// runQualityTrial runs a protocol on a table, and adds its figures to r.
+func (e *pythonEnv) runQualityTrial(ctx context.Context, cfg *QualityConfig, s dataset, p evalProtocol, r *QualityResult) error {
 	// The online protocol passes the file itself to `tidemill learn`, so the table must have the row order that the
 	// command chooses.
 	keep := s.InTimeOrder && p.name != "online"
@@ -290,7 +290,7 @@ func (e *environment) measure(ctx context.Context, cfg *QualityConfig, s set, p 
 		return err
 	}
 	defer table.Close()
-	t := &trial{env: e, cfg: cfg, set: s, table: table, label: tidemill.LabelSpec{Column: s.Label}}
+	t := &qualityTrial{env: e, cfg: cfg, set: s, table: table, label: tidemill.LabelSpec{Column: s.Label}}
 	if err := table.Check(&t.label); err != nil {
 		return err
 	}
@@ -298,13 +298,13 @@ func (e *environment) measure(ctx context.Context, cfg *QualityConfig, s set, p 
 	return p.run(t, ctx, r)
 }
 
-// online measures Tidemill and the online learners in one pass over all rows.
-func (t *trial) online(ctx context.Context, r *QualityResult) error {
+// measureOnline measures Tidemill and the online learners in one pass over all rows.
+func (t *qualityTrial) measureOnline(ctx context.Context, r *QualityResult) error {
 	return errors.Join(t.onlinePeers(ctx, r), measureOwn(ctx, t.cfg, t.set, t.table, &t.label, r))
 }
 
-// learning is a process of `tidemill learn` that has learned a file and serves the model.
-type learning struct {
+// learnProcess is a process of `tidemill learn` that has learned a file and serves the model.
+type learnProcess struct {
 	binary, dir string
 	cmd         *exec.Cmd
 	stderr      bytes.Buffer
@@ -318,8 +318,8 @@ type learning struct {
 }
 
 // startLearn runs `tidemill learn` on a file with the given extra flags, and waits for its summary.
-func startLearn(ctx context.Context, cfg *QualityConfig, name, label string, flags ...string) (_ *learning, err error) {
-	l := &learning{binary: cfg.Binary}
+func startLearn(ctx context.Context, cfg *QualityConfig, name, label string, flags ...string) (_ *learnProcess, err error) {
+	l := &learnProcess{binary: cfg.Binary}
 	if l.dir, err = os.MkdirTemp(cfg.Dir, "node"); err != nil {
 		return nil, err
 	}
@@ -336,18 +336,18 @@ func startLearn(ctx context.Context, cfg *QualityConfig, name, label string, fla
 	}
 	line, err := bufio.NewReader(stdout).ReadBytes('\n')
 	if err != nil {
-		werr := l.end()
+		werr := l.stop()
 		return nil, errors.Join(werr, errors.New(peerenv.LastLine(l.stderr.String())))
 	}
 	if err := json.Unmarshal(line, &l.summary); err != nil {
-		_ = l.end()
+		_ = l.stop()
 		return nil, fmt.Errorf("learn: %w", err)
 	}
 	return l, nil
 }
 
-// end stops the serving process and removes its data.
-func (l *learning) end() error {
+// stop stops the serving process and removes its data.
+func (l *learnProcess) stop() error {
 	_ = l.cmd.Process.Signal(syscall.SIGTERM)
 	err := l.cmd.Wait()
 	return errors.Join(err, os.RemoveAll(l.dir))
@@ -355,7 +355,7 @@ func (l *learning) end() error {
 
 // measureOwn runs `tidemill learn` on the table, and scores each row with the version that was serving when the row
 // arrived.
-func measureOwn(ctx context.Context, cfg *QualityConfig, s set, table *tableload.Table, label *tidemill.LabelSpec, r *QualityResult) error {
+func measureOwn(ctx context.Context, cfg *QualityConfig, s dataset, table *tableload.Table, label *tidemill.LabelSpec, r *QualityResult) error {
 	// no label delay, because the other online learners also get each label at once
 	l, err := startLearn(ctx, cfg, s.File, s.Label, "--delay", "0")
 	if err != nil {
@@ -364,7 +364,7 @@ func measureOwn(ctx context.Context, cfg *QualityConfig, s set, table *tableload
 	ended := false
 	defer func() {
 		if !ended {
-			_ = l.end()
+			_ = l.stop()
 		}
 	}()
 	r.Loss, r.Constant = &l.summary.Loss, &l.summary.ConstantLoss
@@ -374,8 +374,8 @@ func measureOwn(ctx context.Context, cfg *QualityConfig, s set, table *tableload
 			return fmt.Errorf("cannot read the job that learn chose: %w", err)
 		}
 		ended = true
-		_ = l.end() // stop learn, so that the replay has the machine to itself
-		return replay(ctx, cfg, job, table, r)
+		_ = l.stop() // stop learn, so that the replay has the machine to itself
+		return predictThenAppend(ctx, cfg, job, table, r)
 	}
 	served, err := l.scoreServed(ctx, table, label)
 	if err != nil {
@@ -385,9 +385,9 @@ func measureOwn(ctx context.Context, cfg *QualityConfig, s set, table *tableload
 	return nil
 }
 
-// replay streams the table's rows to a node that trains the job, and requests a prediction for each row before
+// predictThenAppend streams the table's rows to a node that trains the job, and requests a prediction for each row before
 // appending it.
-func replay(ctx context.Context, cfg *QualityConfig, job []byte, table *tableload.Table, r *QualityResult) error {
+func predictThenAppend(ctx context.Context, cfg *QualityConfig, job []byte, table *tableload.Table, r *QualityResult) error {
 	doc, err := spec.Parse(job, "the job")
 	if err != nil {
 		return err

@@ -31,17 +31,17 @@ func TestPeersCache(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The fake Python reports its number of runs as the loss.
-	env := &environment{scripts: dir, python: write("python", "#!/bin/sh\necho \"$*\" >>\"$0.runs\"\necho \"{\\\"losses\\\": {\\\"peer\\\": $(wc -l <\"$0.runs\")}}\"\n")}
+	env := &pythonEnv{scripts: dir, python: write("python", "#!/bin/sh\necho \"$*\" >>\"$0.runs\"\necho \"{\\\"losses\\\": {\\\"peer\\\": $(wc -l <\"$0.runs\")}}\"\n")}
 	cfg := &QualityConfig{Dir: dir, Cache: t.TempDir()}
-	s := set{Set: "table", Label: "y", IDs: []string{"shop"}}
+	s := dataset{Set: "table", Label: "y", IDs: []string{"shop"}}
 	s.File = write("table.csv", "humid,user_id,shop,y\n1,7,3,a\n2,8,4,b\n3,7,3,a\n")
 	expect := func(when, chunk string, runs float64) {
 		t.Helper()
 		var reply peerLosses
-		p := protocol{run: func(tr *trial, ctx context.Context, _ *QualityResult) error {
+		p := evalProtocol{run: func(tr *qualityTrial, ctx context.Context, _ *QualityResult) error {
 			return tr.runPeers(ctx, streamPeers, &reply, "--ids", tr.idColumns(), "--chunk", chunk)
 		}}
-		if err := env.measure(t.Context(), cfg, s, p, &QualityResult{}); err != nil || reply.Losses["peer"] != runs {
+		if err := env.runQualityTrial(t.Context(), cfg, s, p, &QualityResult{}); err != nil || reply.Losses["peer"] != runs {
 			t.Fatalf("%s: the result of run %v, want that of run %v: %v", when, reply.Losses["peer"], runs, err)
 		}
 	}
@@ -68,12 +68,12 @@ func TestSeriesKeepsItsOrder(t *testing.T) {
 	for i := range 1000 {
 		text += fmt.Sprintf("%d,%d\n", i*7919%1000, i/500)
 	}
-	s := set{File: filepath.Join(t.TempDir(), "table.csv"), Label: "y"}
+	s := dataset{File: filepath.Join(t.TempDir(), "table.csv"), Label: "y"}
 	if err := os.WriteFile(s.File, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	for _, s.InTimeOrder = range []bool{false, true} {
-		p := protocol{name: "stream", run: func(tr *trial, ctx context.Context, _ *QualityResult) error {
+		p := evalProtocol{name: "stream", run: func(tr *qualityTrial, ctx context.Context, _ *QualityResult) error {
 			first, err := tr.labelledRows(ctx, 500)
 			if err != nil {
 				return err
@@ -85,7 +85,7 @@ func TestSeriesKeepsItsOrder(t *testing.T) {
 			}
 			return nil
 		}}
-		if err := new(environment).measure(t.Context(), &QualityConfig{}, s, p, &QualityResult{}); err != nil {
+		if err := new(pythonEnv).runQualityTrial(t.Context(), &QualityConfig{}, s, p, &QualityResult{}); err != nil {
 			t.Fatal(err)
 		}
 	}

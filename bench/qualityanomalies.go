@@ -49,9 +49,9 @@ func Anomalies(ctx context.Context, cfg QualityConfig) ([]AnomalyResult, error) 
 		if s.By != "" {
 			args = append(args, "--by", s.By)
 		}
-		err := outputOf(ctx, &struct{}{}, cfg.Binary, args...)
+		err := runAndDecodeJSON(ctx, &struct{}{}, cfg.Binary, args...)
 		if err == nil {
-			s.Detection, err = detectionOf(scored, s.Skipped)
+			s.Detection, err = measureDetection(scored, s.Skipped)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", s.Set, err)
@@ -61,8 +61,8 @@ func Anomalies(ctx context.Context, cfg QualityConfig) ([]AnomalyResult, error) 
 	return out, nil
 }
 
-// detectionOf measures the output of learn by its column label, without the first skipped rows.
-func detectionOf(path string, skipped int) (Detection, error) {
+// measureDetection measures the output of learn by its column label, without the first skipped rows.
+func measureDetection(path string, skipped int) (Detection, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return Detection{}, err

@@ -45,7 +45,7 @@ func Forecasts(ctx context.Context, cfg QualityConfig) ([]ForecastResult, error)
 			return nil, err
 		}
 		var got backtest.Result
-		if err := outputOf(ctx, &got, cfg.Binary, "backtest", job, s.File, "--from", s.From, "--json"); err != nil {
+		if err := runAndDecodeJSON(ctx, &got, cfg.Binary, "backtest", job, s.File, "--from", s.From, "--json"); err != nil {
 			return nil, err
 		}
 		if got.All.Rows != s.Rows || got.All.SeasonalNaive == nil {
@@ -80,11 +80,11 @@ func (cfg *QualityConfig) runPeers(ctx context.Context, protocol, venv, lock str
 	if len(cfg.Sets) > 0 {
 		args = append(append(args, "--sets"), cfg.Sets...)
 	}
-	return outputOf(ctx, out, env.python, args...)
+	return runAndDecodeJSON(ctx, out, env.python, args...)
 }
 
-// outputOf runs a program on one thread, and decodes the JSON that it prints into out.
-func outputOf(ctx context.Context, out any, program string, args ...string) error {
+// runAndDecodeJSON runs a program on one thread, and decodes the JSON that it prints into out.
+func runAndDecodeJSON(ctx context.Context, out any, program string, args ...string) error {
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env, cmd.Stderr = append(os.Environ(), "OMP_NUM_THREADS=1", "OPENBLAS_NUM_THREADS=1"), &stderr

@@ -35,7 +35,7 @@ var (
 var idName = regexp.MustCompile(`(?i:(^|[^a-z])id)$|[a-z]I[dD]$`)
 
 // idColumns returns the id columns under the names that they have in the peers' file, separated by commas.
-func (t *trial) idColumns() string {
+func (t *qualityTrial) idColumns() string {
 	var ids []string
 	for i, f := range t.table.Schema().Fields() {
 		if idName.MatchString(f.Name) || slices.Contains(t.set.IDs, f.Name) {
@@ -47,7 +47,7 @@ func (t *trial) idColumns() string {
 
 // runPeers runs a script on the labelled rows and decodes its result into out. It uses a cached result instead if the
 // rows, the arguments, the scripts and the lock files are unchanged.
-func (t *trial) runPeers(ctx context.Context, script peerScript, out any, args ...string) error {
+func (t *qualityTrial) runPeers(ctx context.Context, script peerScript, out any, args ...string) error {
 	rows := filepath.Join(t.cfg.Dir, "peer.csv")
 	defer os.Remove(rows)
 	if err := t.table.WriteNumbered(ctx, rows, &t.label); err != nil {
@@ -83,7 +83,7 @@ func (t *trial) runPeers(ctx context.Context, script peerScript, out any, args .
 }
 
 // cacheEntry returns the name of the file that holds a script's result.
-func (t *trial) cacheEntry(script peerScript, rows string, args []string) (string, error) {
+func (t *qualityTrial) cacheEntry(script peerScript, rows string, args []string) (string, error) {
 	code := []string{filepath.Join(t.env.scripts, script.name)}
 	for _, name := range script.uses {
 		code = append(code, filepath.Join(t.env.scripts, name))
@@ -91,16 +91,16 @@ func (t *trial) cacheEntry(script peerScript, rows string, args []string) (strin
 	for _, lock := range script.locks {
 		code = append(code, filepath.Join(t.env.scripts, lock+".lock"))
 	}
-	ofInput, err := digest(strings.Join(args, " "), rows)
+	ofInput, err := hashTextAndFiles(strings.Join(args, " "), rows)
 	if err != nil {
 		return "", err
 	}
-	ofCode, err := digest("", code...)
+	ofCode, err := hashTextAndFiles("", code...)
 	return filepath.Join(t.cfg.Cache, fmt.Sprintf("%s-%s-%x-%x.json", t.set.Set, strings.TrimSuffix(script.name, ".py"), ofInput, ofCode)), err
 }
 
-// digest returns a short hash of a text and of the contents of files.
-func digest(text string, files ...string) ([]byte, error) {
+// hashTextAndFiles returns a short hash of a text and of the contents of files.
+func hashTextAndFiles(text string, files ...string) ([]byte, error) {
 	h := sha256.New()
 	h.Write([]byte(text))
 	for _, name := range files {
@@ -134,7 +134,7 @@ func (r *QualityResult) noteMissing(peers map[string]string) {
 }
 
 // onlinePeers runs Vowpal Wabbit and River on all rows.
-func (t *trial) onlinePeers(ctx context.Context, r *QualityResult) error {
+func (t *qualityTrial) onlinePeers(ctx context.Context, r *QualityResult) error {
 	if err := t.env.missing["vw"]; err != nil {
 		r.noteMissing(map[string]string{"vw": err.Error()})
 		return nil

@@ -36,8 +36,8 @@ type servingPeriod struct {
 	cut, from int64
 }
 
-// served summarizes the predictions that clients would have received for each row when it arrived.
-type served struct {
+// servedQuality summarizes the predictions that clients would have received for each row when it arrived.
+type servedQuality struct {
 	loss   float64 // mean loss of the serving version, or of the whole table's constant baseline while none serves
 	newest float64 // mean loss if every version had served right after its last training row
 	// p50 and p90 are percentiles of the lag, in rows, from a row until a version trained on it serves. They are nil if
@@ -47,7 +47,7 @@ type served struct {
 
 // scoreServed scores the versions that `tidemill learn` has made. A published version is taken to serve from the end of
 // the rows on which it was judged.
-func (l *learning) scoreServed(ctx context.Context, table *tableload.Table, label *tidemill.LabelSpec) (*served, error) {
+func (l *learnProcess) scoreServed(ctx context.Context, table *tableload.Table, label *tidemill.LabelSpec) (*servedQuality, error) {
 	published, all, err := servingPeriods(ctx, l.binary, l.dir, l.summary.Model)
 	if err != nil {
 		return nil, err
@@ -65,16 +65,16 @@ func (l *learning) scoreServed(ctx context.Context, table *tableload.Table, labe
 			return nil, err
 		}
 	}
-	out := &served{}
-	if out.loss, err = s.pass(ctx, table, published); err != nil {
+	out := &servedQuality{}
+	if out.loss, err = s.meanLoss(ctx, table, published); err != nil {
 		return nil, err
 	}
-	if out.newest, err = s.pass(ctx, table, all); err != nil {
+	if out.newest, err = s.meanLoss(ctx, table, all); err != nil {
 		return nil, err
 	}
-	var behind demo.Behind
+	var behind demo.LagTracker
 	for _, r := range published {
-		behind.Note(r.cut, min(r.from, table.Rows()))
+		behind.RecordProgress(r.cut, min(r.from, table.Rows()))
 	}
 	out.p50, out.p90 = behind.Quantile(0.5, table.Rows()), behind.Quantile(0.9, table.Rows())
 	return out, nil
@@ -82,7 +82,7 @@ func (l *learning) scoreServed(ctx context.Context, table *tableload.Table, labe
 
 // newEvaluator returns an evaluator that queries this process about the rows of a table, and a function that closes the
 // evaluator.
-func (l *learning) newEvaluator(table *tableload.Table, label *tidemill.LabelSpec) (*evaluator, func(), error) {
+func (l *learnProcess) newEvaluator(table *tableload.Table, label *tidemill.LabelSpec) (*evaluator, func(), error) {
 	if (label.Type == tidemill.Regression) != (len(l.summary.Classes) == 0) {
 		return nil, nil, fmt.Errorf("the whole table's task is %s, but learn chose another", label.Type)
 	}
@@ -99,16 +99,16 @@ func (l *learning) newEvaluator(table *tableload.Table, label *tidemill.LabelSpe
 		conn.Close()
 		return nil, nil, err
 	}
-	s := &evaluator{client: oipclient.New(conn), store: store, model: l.summary.Model, label: label, classes: l.summary.Classes, constant: table.Constant(label), former: map[int64]*predict.Scorer{}}
+	s := &evaluator{client: oipclient.New(conn), store: store, model: l.summary.Model, label: label, classes: l.summary.Classes, constant: table.BaselinePrediction(label), former: map[int64]*predict.Scorer{}}
 	return s, func() { store.Close(); conn.Close() }, nil
 }
 
-// pass returns the mean loss over a table's rows. Each row is predicted by the version whose serving period contains
+// meanLoss returns the mean loss over a table's rows. Each row is predicted by the version whose serving period contains
 // it.
-func (s *evaluator) pass(ctx context.Context, table *tableload.Table, periods []servingPeriod) (float64, error) {
+func (s *evaluator) meanLoss(ctx context.Context, table *tableload.Table, periods []servingPeriod) (float64, error) {
 	s.row, s.sum, s.n = 0, 0, 0
 	if s.windows != nil {
-		s.pages = s.windows.Pages()
+		s.pages = s.windows.NewPages()
 	}
 	err := table.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
 		if s.windows != nil {
@@ -139,7 +139,7 @@ func (s *evaluator) pass(ctx context.Context, table *tableload.Table, periods []
 			part := rec.NewSlice(done, end-s.row)
 			var err error
 			if at >= s.first {
-				err = s.add(ctx, version, part)
+				err = s.addLosses(ctx, version, part)
 			}
 			part.Release()
 			if err != nil {
@@ -234,12 +234,12 @@ func (s *evaluator) loadWindows(ctx context.Context, version int64) error {
 		return err
 	}
 	defer m.Close()
-	s.windows = m.Memory()
+	s.windows = m.WindowPlan()
 	return nil
 }
 
-// add adds the losses of a version on the given rows. Version 0 stands for the constant baseline.
-func (s *evaluator) add(ctx context.Context, version int64, rows arrow.RecordBatch) error {
+// addLosses adds the losses of a version on the given rows. Version 0 stands for the constant baseline.
+func (s *evaluator) addLosses(ctx context.Context, version int64, rows arrow.RecordBatch) error {
 	labels := tableload.Numbers(s.label, rows)
 	var answer []float64
 	if version > 0 {
@@ -326,17 +326,17 @@ func (s *evaluator) predict(ctx context.Context, version int64, rows arrow.Recor
 	}
 	if f := s.former[version]; f != nil {
 		values, err := f.Predict(nil, rows)
-		return widened(values, f.Model().Spec().Label.Offset), err
+		return predictionsWithOffset(values, f.Model().Spec().Label.Offset), err
 	}
 	answer, err := s.client.Predict(ctx, s.model, name, s.columns[version], rows)
 	if answer.Wide != nil {
 		return answer.Wide, err
 	}
-	return widened(answer.Predictions, 0), err
+	return predictionsWithOffset(answer.Predictions, 0), err
 }
 
-// widened converts predictions to float64 and adds the label's offset. float32 has too few digits for the sum.
-func widened(values []float32, offset float64) []float64 {
+// predictionsWithOffset converts predictions to float64 and adds the label's offset. float32 has too few digits for the sum.
+func predictionsWithOffset(values []float32, offset float64) []float64 {
 	out := make([]float64, len(values))
 	for i, x := range values {
 		out[i] = offset + float64(x)

@@ -54,8 +54,8 @@ type QualityStream struct {
 	Peers map[string]float64 `json:"peers"`
 }
 
-// stream compares other learners with a continuously running job, on a table whose rows arrive in chunks.
-func (t *trial) stream(ctx context.Context, r *QualityResult) error {
+// measureStreaming compares other learners with a continuously running job, on a table whose rows arrive in chunks.
+func (t *qualityTrial) measureStreaming(ctx context.Context, r *QualityResult) error {
 	all, err := t.labelledRows(ctx, t.cfg.StreamRows)
 	if err != nil {
 		return err
@@ -70,11 +70,11 @@ func (t *trial) stream(ctx context.Context, r *QualityResult) error {
 	err = t.runPeers(ctx, streamPeers, &reply, "--ids", t.idColumns(), "--first", fmt.Sprint(streamFirst), "--chunk", fmt.Sprint(t.cfg.Chunk), "--rows", fmt.Sprint(n))
 	r.Stream = &QualityStream{Rows: n - streamFirst, Chunk: t.cfg.Chunk, Peers: reply.Losses}
 	r.noteMissing(reply.Missing)
-	return errors.Join(err, t.withStreamJob(ctx, all, func(j *streamJob) error { return j.score(ctx, all, &t.label, r.Stream) }))
+	return errors.Join(err, t.withStreamJob(ctx, all, func(j *streamJob) error { return j.predictThenAppend(ctx, all, &t.label, r.Stream) }))
 }
 
 // labelledRows returns the first rows that have a label, at most limit of them. The caller releases them.
-func (t *trial) labelledRows(ctx context.Context, limit int) (arrow.RecordBatch, error) {
+func (t *qualityTrial) labelledRows(ctx context.Context, limit int) (arrow.RecordBatch, error) {
 	var parts []arrow.RecordBatch
 	defer func() {
 		for _, p := range parts {
@@ -114,7 +114,7 @@ type streamJob struct {
 }
 
 // withStreamJob starts a node, appends the first rows, submits a job without features, and calls f.
-func (t *trial) withStreamJob(ctx context.Context, all arrow.RecordBatch, f func(*streamJob) error) error {
+func (t *qualityTrial) withStreamJob(ctx context.Context, all arrow.RecordBatch, f func(*streamJob) error) error {
 	dir, err := os.MkdirTemp(t.cfg.Dir, "stream")
 	if err != nil {
 		return err
@@ -191,9 +191,9 @@ func streamJobFile(label tidemill.LabelSpec, chunk int) ([]byte, error) {
 	})
 }
 
-// score predicts each chunk and then appends it. While no model serves, the prediction is the constant baseline of the
+// predictThenAppend predicts each chunk and then appends it. While no model serves, the prediction is the constant baseline of the
 // earlier rows.
-func (j *streamJob) score(ctx context.Context, all arrow.RecordBatch, label *tidemill.LabelSpec, out *QualityStream) error {
+func (j *streamJob) predictThenAppend(ctx context.Context, all arrow.RecordBatch, label *tidemill.LabelSpec, out *QualityStream) error {
 	labels := tableload.Numbers(label, all)
 	sum, stale, heldBack := 0.0, 0, false
 	for start := streamFirst; start < len(labels); start += out.Chunk {
@@ -211,7 +211,7 @@ func (j *streamJob) score(ctx context.Context, all arrow.RecordBatch, label *tid
 			stale += end - start
 		}
 		if answer == nil {
-			answer = slices.Repeat(predict.ConstantOf(label, labels[:start]).Means(), end-start)
+			answer = slices.Repeat(predict.NewConstantBaseline(label, labels[:start]).Means(), end-start)
 		}
 		outputs := max(1, len(label.Classes))
 		if len(answer) != outputs*(end-start) {
@@ -278,7 +278,7 @@ func (j *streamJob) predict(ctx context.Context, chunk arrow.RecordBatch) (value
 		return nil, 0, err
 	}
 	if values = answer.Wide; values == nil {
-		values = widened(answer.Predictions, 0)
+		values = predictionsWithOffset(answer.Predictions, 0)
 	}
 	if answer.Cut != "" {
 		learned, err = strconv.ParseInt(answer.Cut, 10, 64)

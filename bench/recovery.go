@@ -115,10 +115,10 @@ func Recovery(ctx context.Context, cfg RecoveryConfig) (*RecoveryResult, error) 
 	if cfg.Binary == "" || cfg.Dir == "" {
 		return nil, tidemill.Invalid("the program or the directory is missing", "set Binary and Dir")
 	}
-	or(&cfg.Rows, 2_000_000)
-	or(&cfg.Repeat, 10)
-	or(&cfg.Rate, 500)
-	or(&cfg.Patient, 3*time.Minute)
+	setDefault(&cfg.Rows, 2_000_000)
+	setDefault(&cfg.Repeat, 10)
+	setDefault(&cfg.Rate, 500)
+	setDefault(&cfg.Patient, 3*time.Minute)
 	if len(cfg.Roles) == 0 {
 		cfg.Roles = []string{node.RoleWorker, node.RolePS, node.RoleTrainer, RoleAll}
 	}
@@ -172,30 +172,30 @@ func (m *recoveryRun) run(ctx context.Context) error {
 		return err
 	}
 	m.logf("up: %d processes", len(m.fleet.nodes))
-	if _, err := m.fleet.run(up, "produce", recoveryJob, fill, "--partitions", "4", "--no-check", "--stream-url", m.fleet.streamURL()); err != nil {
+	if _, err := m.fleet.runCommand(up, "produce", recoveryJob, fill, "--partitions", "4", "--no-check", "--stream-url", m.fleet.streamURL()); err != nil {
 		return err
 	}
 	file := filepath.Join(m.cfg.Dir, "job.yaml")
 	if err := os.WriteFile(file, []byte(recoverySpec()), 0o644); err != nil {
 		return err
 	}
-	if _, err := m.fleet.run(up, "submit", file, "--server", m.fleet.server()); err != nil {
+	if _, err := m.fleet.runCommand(up, "submit", file, "--server", m.fleet.serverAddress()); err != nil {
 		return err
 	}
 	all, end := context.WithCancel(ctx)
 	defer end()
-	prog, err := follow(all, m.fleet, recoveryJob, sampleInterval)
+	prog, err := trackProgress(all, m.fleet, recoveryJob, sampleInterval)
 	if err != nil {
 		return err
 	}
 	defer prog.wait()
 	defer end()
-	err = prog.until(up, "the model to be filled", func(_ tidemill.Assignment, n int64) bool { return n >= int64(rows) })
+	err = prog.waitUntil(up, "the model to be filled", func(_ tidemill.Assignment, n int64) bool { return n >= int64(rows) })
 	if err != nil {
 		return err
 	}
 	m.logf("%d rows of 16 floats are learned", rows*recoveryColumns)
-	if err := m.feed(all, rows); err != nil {
+	if err := m.appendSteadily(all, rows); err != nil {
 		return err
 	}
 	load, err := newLoad([]string{m.fleet.withRole(node.RoleServing)[0].grpc.Inside}, recoveryQueries(rows))
@@ -203,13 +203,13 @@ func (m *recoveryRun) run(ctx context.Context) error {
 		return err
 	}
 	defer load.close()
-	if err := load.answers(up); err != nil {
+	if err := load.awaitReplicas(up); err != nil {
 		return err
 	}
 	var clients sync.WaitGroup
 	asking, quiet := context.WithCancel(all)
 	clients.Go(func() { load.run(asking, rand.New(rand.NewPCG(m.cfg.Seed, 2))) })
-	err = m.kills(ctx, prog)
+	err = m.killEachRole(ctx, prog)
 	quiet()
 	clients.Wait()
 	requests, retried, failed, _, problems := load.totals()
@@ -223,8 +223,8 @@ func (m *recoveryRun) run(ctx context.Context) error {
 	return m.fleet.stopAll(stop)
 }
 
-// feed appends rows at a steady rate until ctx ends. The rows use only ids that are already in the table.
-func (m *recoveryRun) feed(ctx context.Context, known int) error {
+// appendSteadily appends rows at a steady rate until ctx ends. The rows use only ids that are already in the table.
+func (m *recoveryRun) appendSteadily(ctx context.Context, known int) error {
 	r := rand.New(rand.NewPCG(m.cfg.Seed, 3))
 	file := filepath.Join(m.cfg.Dir, "feed.csv")
 	// An hour of rows is enough for any run. The unused rest is never appended.
@@ -259,14 +259,14 @@ func (m *recoveryRun) feed(ctx context.Context, known int) error {
 	return nil
 }
 
-// kills kills each role cfg.Repeat times and records the recovery times.
-func (m *recoveryRun) kills(ctx context.Context, prog *progress) error {
+// killEachRole kills each role cfg.Repeat times and records the recovery times.
+func (m *recoveryRun) killEachRole(ctx context.Context, prog *progressTracker) error {
 	for i := range m.cfg.Repeat {
 		for _, role := range m.cfg.Roles {
-			if err := m.settled(ctx, prog); err != nil {
+			if err := m.restartKilled(ctx, prog); err != nil {
 				return err
 			}
-			took, err := m.kill(ctx, prog, role, i)
+			took, err := m.killAndMeasure(ctx, prog, role, i)
 			if err != nil {
 				return err
 			}
@@ -277,21 +277,21 @@ func (m *recoveryRun) kills(ctx context.Context, prog *progress) error {
 	return nil
 }
 
-// settled restarts the killed nodes. It waits until every worker and parameter server owns part of the job and batches
+// restartKilled restarts the killed nodes. It waits until every worker and parameter server owns part of the job and batches
 // are being applied, and then pauses for a few seconds.
-func (m *recoveryRun) settled(ctx context.Context, prog *progress) error {
+func (m *recoveryRun) restartKilled(ctx context.Context, prog *progressTracker) error {
 	ctx, cancel := m.withTimeout(ctx)
 	defer cancel()
 	if err := m.fleet.startAll(ctx); err != nil {
 		return err
 	}
-	err := prog.until(ctx, "every process to own its share", func(a tidemill.Assignment, _ int64) bool {
+	err := prog.waitUntil(ctx, "every process to own its share", func(a tidemill.Assignment, _ int64) bool {
 		if a.State != tidemill.JobRunning {
 			return false
 		}
 		for _, role := range []string{node.RoleWorker, node.RolePS} {
 			for _, s := range m.fleet.withRole(role) {
-				if len(ownersOf(&a, s.name)) == 0 {
+				if len(owningMembers(&a, s.name)) == 0 {
 					return false
 				}
 			}
@@ -301,7 +301,7 @@ func (m *recoveryRun) settled(ctx context.Context, prog *progress) error {
 	if err != nil {
 		return err
 	}
-	done, stop := prog.after(time.Now(), nil)
+	done, stop := prog.beginRecoveryWait(time.Now(), nil)
 	defer stop()
 	select {
 	case <-done:
@@ -316,8 +316,8 @@ func (m *recoveryRun) settled(ctx context.Context, prog *progress) error {
 	return nil
 }
 
-// kill kills one process of a role, or all for RoleAll, and returns how long training stalled.
-func (m *recoveryRun) kill(ctx context.Context, prog *progress, role string, i int) (time.Duration, error) {
+// killAndMeasure kills one process of a role, or all for RoleAll, and returns how long training stalled.
+func (m *recoveryRun) killAndMeasure(ctx context.Context, prog *progressTracker, role string, i int) (time.Duration, error) {
 	ctx, cancel := m.withTimeout(ctx)
 	defer cancel()
 	var victims []*fleetNode
@@ -332,7 +332,7 @@ func (m *recoveryRun) kill(ctx context.Context, prog *progress, role string, i i
 		}
 	case node.RoleTrainer:
 		for _, s := range m.fleet.withRole(role) {
-			if memberOf(a.Leader.ID, s.name) {
+			if isMemberOfNode(a.Leader.ID, s.name) {
 				victims = append(victims, s)
 			}
 		}
@@ -347,7 +347,7 @@ func (m *recoveryRun) kill(ctx context.Context, prog *progress, role string, i i
 		names = append(names, s.name)
 	}
 	begun := time.Now()
-	done, stop := prog.after(begun, prog.members(names...))
+	done, stop := prog.beginRecoveryWait(begun, prog.activeMembers(names...))
 	defer stop()
 	var killed sync.WaitGroup
 	for _, s := range victims {
@@ -372,7 +372,7 @@ func recoveryQueries(known int) querySpec {
 	return querySpec{
 		model: recoveryJob, columns: recoveryNames(),
 		rows: func(r *rand.Rand) arrow.RecordBatch {
-			return integers(recoveryNames(), 1+r.IntN(4), func(int) int64 { return r.Int64N(int64(known)) })
+			return int64Batch(recoveryNames(), 1+r.IntN(4), func(int) int64 { return r.Int64N(int64(known)) })
 		},
 		check: func(a oipclient.Answer, rows int) string {
 			if len(a.Predictions) != rows {

@@ -41,8 +41,8 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 	if cfg.Binary == "" || cfg.Dir == "" {
 		return nil, tidemill.Invalid("the program or the directory is missing", "set Binary and Dir")
 	}
-	or(&cfg.Model, tidemill.DeepFM)
-	or(&cfg.Rows, 200_000)
+	setDefault(&cfg.Model, tidemill.DeepFM)
+	setDefault(&cfg.Rows, 200_000)
 	cfg.Runs = orRuns(cfg.Runs)
 	for _, n := range cfg.Workers {
 		if n < 1 || n > 32 {
@@ -71,7 +71,7 @@ func measureScale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) 
 	if cfg.Hidden == nil {
 		cfg.Hidden = []int{1024, 512}
 	}
-	or(&cfg.Batch, 8192)
+	setDefault(&cfg.Batch, 8192)
 	if len(cfg.Workers) == 0 {
 		cfg.Workers = []int{1, 2, 4}
 	}
@@ -100,7 +100,7 @@ func measureScale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) 
 		for _, n := range cfg.Workers {
 			dir := filepath.Join(cfg.Dir, fmt.Sprintf("scale-%d-%d", n, run))
 			name := fmt.Sprintf("workers=%d/ps=%d", n, n)
-			m, digest, err := cfg.fleet(ctx, dir, job, n, most)
+			m, digest, err := cfg.measureFleet(ctx, dir, job, n, most)
 			if err == nil && cfg.Staleness == 0 && digest != res.Digest {
 				err = fmt.Errorf("it ended with digest %s, one process with %s: %w", digest, res.Digest, tidemill.ErrCorrupt)
 			}
@@ -120,7 +120,7 @@ func measureScale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) 
 	for _, n := range cfg.Workers {
 		p.Categories, names = append(p.Categories, fmt.Sprintf("%d workers, %d ps", n, n)), append(names, fmt.Sprintf("workers=%d/ps=%d", n, n))
 	}
-	p.Series = []report.Series{medians(r, "", names, nil, "rows/s")}
+	p.Series = []report.Series{medianSeries(r, "", names, nil, "rows/s")}
 	r.Plots = append(r.Plots, p)
 	same := "all ended with the same digest"
 	if cfg.Staleness != 0 {
@@ -130,8 +130,8 @@ func measureScale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) 
 	return r, nil
 }
 
-// fleet runs one pass with n workers and n parameter servers. It returns the measurements and the final digest.
-func (cfg *ScaleConfig) fleet(ctx context.Context, dir string, job []byte, n, partitions int) (metrics map[string]float64, digest string, err error) {
+// measureFleet runs one pass with n workers and n parameter servers. It returns the measurements and the final digest.
+func (cfg *ScaleConfig) measureFleet(ctx context.Context, dir string, job []byte, n, partitions int) (metrics map[string]float64, digest string, err error) {
 	f, err := newFleet(cfg.Binary, dir, cfg.Seed, map[string]int{node.RoleStream: 1, node.RoleTrainer: 1, node.RolePS: n, node.RoleWorker: n}, false)
 	if err != nil {
 		return nil, "", err
@@ -145,7 +145,7 @@ func (cfg *ScaleConfig) fleet(ctx context.Context, dir string, job []byte, n, pa
 		return nil, "", err
 	}
 	defer j.close()
-	before, known := loopback()
+	before, known := loopbackBytes()
 	spent := f.cpu()
 	if err := j.submit(ctx, job); err != nil {
 		return nil, "", err
@@ -155,7 +155,7 @@ func (cfg *ScaleConfig) fleet(ctx context.Context, dir string, job []byte, n, pa
 		return nil, "", err
 	}
 	spent = f.cpu() - spent
-	after, _ := loopback()
+	after, _ := loopbackBytes()
 	metrics = map[string]float64{"ns/op": 1e9 * seconds / float64(cfg.Rows), "rows/s": float64(cfg.Rows) / seconds}
 	if spent > 0 {
 		metrics["cpu-ns/row"] = 1e9 * spent / float64(cfg.Rows)
@@ -166,9 +166,9 @@ func (cfg *ScaleConfig) fleet(ctx context.Context, dir string, job []byte, n, pa
 	return metrics, st.Digest, f.stopAll(ctx)
 }
 
-// loopback returns the number of bytes that have passed the loopback device so far. known is false if the system does
+// loopbackBytes returns the number of bytes that have passed the loopback device so far. known is false if the system does
 // not report it.
-func loopback() (n int64, known bool) {
+func loopbackBytes() (n int64, known bool) {
 	data, err := os.ReadFile("/sys/class/net/lo/statistics/rx_bytes")
 	if err != nil {
 		return 0, false

@@ -31,10 +31,10 @@ type SequencerConfig struct {
 // Sequencer measures how fast the partitions of a backlog on the embedded stream are merged into one log in time order.
 // No job that reads its topic as such a log can train faster.
 func Sequencer(ctx context.Context, cfg SequencerConfig) (*report.Report, error) {
-	or(&cfg.Rows, 500_000)
+	setDefault(&cfg.Rows, 500_000)
 	orAll(&cfg.Partitions, 8, 256)
 	orAll(&cfg.Writes, 4096, 65536)
-	if cfg.Rows < 1 || !positive(cfg.Partitions) || !positive(cfg.Writes) {
+	if cfg.Rows < 1 || !allPositive(cfg.Partitions) || !allPositive(cfg.Writes) {
 		return nil, tidemill.Invalid("%d rows in %v partitions and writes of %v rows", "give numbers above 0", cfg.Rows, cfg.Partitions, cfg.Writes)
 	}
 	r := report.New("sequencer", fmt.Sprintf("One sequencer orders a backlog of %d clicks on the embedded stream by their time column.", cfg.Rows))
@@ -56,7 +56,7 @@ func (cfg *SequencerConfig) measure(ctx context.Context, r *report.Report, parti
 		return err
 	}
 	defer os.RemoveAll(dir)
-	return launch.With(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.Local) error {
+	return launch.WithNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.LocalNode) error {
 		clicks := &workload.Clicks{Seed: cfg.Seed}
 		feed, err := clicksFeed(ctx, n, clicks, partitions)
 		if err != nil {
@@ -68,7 +68,7 @@ func (cfg *SequencerConfig) measure(ctx context.Context, r *report.Report, parti
 		}
 		name := fmt.Sprintf("partitions=%d/write=%d", partitions, write)
 		for range orRuns(cfg.Runs) {
-			took, err := timed(func() error { return orderClicks(ctx, n.Stream(), cfg.Rows) })
+			took, err := measureTime(func() error { return orderClicks(ctx, n.Stream(), cfg.Rows) })
 			if err != nil {
 				return err
 			}
@@ -93,7 +93,7 @@ func orderClicks(ctx context.Context, stream source.Stream, rows int64) error {
 		return err
 	}
 	s := &tidemill.Spec{Time: tidemill.TimeSpec{Column: "ts"}, Train: tidemill.TrainSpec{OrderBy: "ts", Backlog: info.Next}}
-	seq, err := merged.NewSequencer(ctx, topic, info, merged.Following(s, info.Schema, make(tidemill.Cut, info.Partitions), info.Next))
+	seq, err := merged.NewSequencer(ctx, topic, info, merged.ReproducingConfig(s, info.Schema, make(tidemill.Cut, info.Partitions), info.Next))
 	if err != nil {
 		return err
 	}

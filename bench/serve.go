@@ -49,9 +49,9 @@ type requestFunc func(ctx context.Context, i int) (version int64, err error)
 // Serve measures the throughput and latency of prediction requests to a model over clicks, for each protocol and
 // request size. The clients and the server share the machine.
 func Serve(ctx context.Context, cfg ServeConfig) (*report.Report, error) {
-	or(&cfg.Rows, 100_000)
-	or(&cfg.Clients, 2*runtime.GOMAXPROCS(0))
-	or(&cfg.Least, 2*time.Second)
+	setDefault(&cfg.Rows, 100_000)
+	setDefault(&cfg.Clients, 2*runtime.GOMAXPROCS(0))
+	setDefault(&cfg.Least, 2*time.Second)
 	cfg.Runs = orRuns(cfg.Runs)
 	if len(cfg.Batches) == 0 {
 		cfg.Batches = []int{1, 16, 256}
@@ -76,7 +76,7 @@ func Serve(ctx context.Context, cfg ServeConfig) (*report.Report, error) {
 		if err := s.fill(ctx, clicks, 0, cfg.Rows+512, appendRows); err != nil {
 			return err
 		}
-		if err := s.until(ctx, 1); err != nil {
+		if err := s.awaitServedOffset(ctx, 1); err != nil {
 			return err
 		}
 		addr, stop, err := serveBare()
@@ -96,7 +96,7 @@ func Serve(ctx context.Context, cfg ServeConfig) (*report.Report, error) {
 						return err
 					}
 					name := fmt.Sprintf("protocol=%s/rows=%d", protocol, batch)
-					n, m, err := cfg.load(ctx, send, batch)
+					n, m, err := cfg.generateLoad(ctx, send, batch)
 					done()
 					if err != nil {
 						return fmt.Errorf("%s: %w", name, err)
@@ -127,17 +127,17 @@ func Serve(ctx context.Context, cfg ServeConfig) (*report.Report, error) {
 		for _, b := range cfg.Batches {
 			names = append(names, fmt.Sprintf("protocol=%s/rows=%d", p, b))
 		}
-		speed.Series = append(speed.Series, medians(r, p, names, nil, "rows/s"))
-		tail.Series = append(tail.Series, medians(r, p, names, nil, "p99-ms"))
+		speed.Series = append(speed.Series, medianSeries(r, p, names, nil, "rows/s"))
+		tail.Series = append(tail.Series, medianSeries(r, p, names, nil, "p99-ms"))
 	}
 	r.Plots = append(r.Plots, speed, tail)
 	return r.Done(), nil
 }
 
-// load sends requests from all clients for at least cfg.Least, and returns their number and metrics.
-func (cfg *ServeConfig) load(ctx context.Context, send requestFunc, batch int) (n int64, metrics map[string]float64, err error) {
+// generateLoad sends requests from all clients for at least cfg.Least, and returns their number and metrics.
+func (cfg *ServeConfig) generateLoad(ctx context.Context, send requestFunc, batch int) (n int64, metrics map[string]float64, err error) {
 	took := make([][]float64, cfg.Clients)
-	c, err := timed(func() error {
+	c, err := measureTime(func() error {
 		g, ctx := errgroup.WithContext(ctx)
 		start := time.Now()
 		for client := range took {
@@ -162,7 +162,7 @@ func (cfg *ServeConfig) load(ctx context.Context, send requestFunc, batch int) (
 		all = append(all, t...)
 	}
 	n = int64(len(all))
-	return n, merge(c.metrics(n, "requests"), latencies(all, ""), map[string]float64{"rows/s": float64(n) * float64(batch) / c.seconds}), nil
+	return n, mergeMetrics(c.metrics(n, "requests"), latencyMetrics(all, ""), map[string]float64{"rows/s": float64(n) * float64(batch) / c.seconds}), nil
 }
 
 // prepared is the number of distinct requests that the clients cycle through.
@@ -250,7 +250,7 @@ func grpcRequester(addr, model string, rows []arrow.RecordBatch, conns int) (a r
 	}
 	batch := int(rows[0].NumRows())
 	return func(ctx context.Context, i int) (int64, error) {
-		answer, err := clients[i%conns].Ask(ctx, requests[i%len(requests)])
+		answer, err := clients[i%conns].SendPrepared(ctx, requests[i%len(requests)])
 		if err == nil && len(answer.Predictions) != batch {
 			err = fmt.Errorf("%d predictions for %d rows: %w", len(answer.Predictions), batch, tidemill.ErrCorrupt)
 		}

@@ -44,11 +44,11 @@ func (c *chaos) checkSharedPages(ctx context.Context, bucket *blob.Bucket) error
 	if err != nil {
 		return err
 	}
-	chain, err := snapshot.Snapshots(bucket, sharedJob)
+	chain, err := snapshot.ManifestChain(bucket, sharedJob)
 	if err != nil {
 		return err
 	}
-	_, m, err := snapshot.Latest(ctx, chain)
+	_, m, err := snapshot.LatestRecordNumber(ctx, chain)
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (c *chaos) checkSharedPages(ctx context.Context, bucket *blob.Bucket) error
 		return fmt.Errorf("the pages cannot be read: %w: %w", tidemill.ErrCorrupt, err)
 	}
 	key := int64(-1)
-	requests := integers([]string{"key", "id"}, countsKeys, func(column int) int64 {
+	requests := int64Batch([]string{"key", "id"}, countsKeys, func(column int) int64 {
 		if column > 0 {
 			return 0
 		}
@@ -79,7 +79,7 @@ func (c *chaos) checkSharedPages(ctx context.Context, bucket *blob.Bucket) error
 		return key
 	})
 	defer requests.Release()
-	got, err := plan.Look(new(windowed.Looker), past.Pages, requests, time.Date(2026, 1, 1, 0, 0, c.rows, 0, time.UTC).UnixMilli())
+	got, err := plan.QueryAggregates(new(windowed.QueryBuffers), past.Pages, requests, time.Date(2026, 1, 1, 0, 0, c.rows, 0, time.UTC).UnixMilli())
 	if err != nil {
 		return err
 	}

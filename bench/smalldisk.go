@@ -80,16 +80,16 @@ type smallDisk struct {
 	began  time.Time
 
 	mu       sync.Mutex
-	node     *launch.Child   // the node's process, or nil during a restart; guarded by mu
-	http     string          // the node's HTTP address; guarded by mu
-	used     int64           // latest measured disk use, in bytes; guarded by mu
-	examples int64           // highest example count seen; guarded by mu
-	version  int64           // newest version that has answered; guarded by mu
-	trained  time.Time       // time at which the example count last increased; guarded by mu
-	renewed  time.Time       // time at which a newer version last began to answer; guarded by mu
-	peak     float64         // recent peak of disk use, which decays over time; guarded by mu
-	sum, n   int64           // sum and count of the disk-use samples, for their mean; guarded by mu
-	res      SmallDiskResult // guarded by mu
+	node     *launch.ChildNode // the node's process, or nil during a restart; guarded by mu
+	http     string            // the node's HTTP address; guarded by mu
+	used     int64             // latest measured disk use, in bytes; guarded by mu
+	examples int64             // highest example count seen; guarded by mu
+	version  int64             // newest version that has answered; guarded by mu
+	trained  time.Time         // time at which the example count last increased; guarded by mu
+	renewed  time.Time         // time at which a newer version last began to answer; guarded by mu
+	peak     float64           // recent peak of disk use, which decays over time; guarded by mu
+	sum, n   int64             // sum and count of the disk-use samples, for their mean; guarded by mu
+	res      SmallDiskResult   // guarded by mu
 }
 
 const (
@@ -111,9 +111,9 @@ func SmallDisk(ctx context.Context, cfg SmallDiskConfig) (*SmallDiskResult, erro
 	if cfg.Binary == "" || cfg.Dir == "" {
 		return nil, tidemill.Invalid("the program or the directory is missing", "set Binary and Dir")
 	}
-	or(&cfg.Disk, 128<<20)
-	or(&cfg.Lasts, 30*time.Second)
-	or(&cfg.Patient, 4*time.Minute)
+	setDefault(&cfg.Disk, 128<<20)
+	setDefault(&cfg.Lasts, 30*time.Second)
+	setDefault(&cfg.Patient, 4*time.Minute)
 	if cfg.Disk < smallDiskMin || cfg.Rate < 0 || cfg.Kills < 0 {
 		return nil, tidemill.Invalid("a disk of %d bytes, %d bytes a second and %d kills", "give at least 64MiB, and no negative number", cfg.Disk, cfg.Rate, cfg.Kills)
 	}
@@ -135,7 +135,7 @@ func SmallDisk(ctx context.Context, cfg SmallDiskConfig) (*SmallDiskResult, erro
 // prepareNode chooses the node's addresses, which stay the same across restarts.
 func (s *smallDisk) prepareNode() error {
 	f := &fleet{}
-	defer f.release()
+	defer f.releasePorts()
 	var ports [3]faultnet.Port
 	for i := range ports {
 		var err error
@@ -151,10 +151,10 @@ func (s *smallDisk) prepareNode() error {
 	return os.MkdirAll(s.cfg.Dir, 0o755)
 }
 
-func (s *smallDisk) data() string { return filepath.Join(s.cfg.Dir, "data") }
+func (s *smallDisk) dataDir() string { return filepath.Join(s.cfg.Dir, "data") }
 
-// grpc returns the node's address for prediction requests.
-func (s *smallDisk) grpc() string { return s.args[len(s.args)-1] }
+// grpcAddress returns the node's address for prediction requests.
+func (s *smallDisk) grpcAddress() string { return s.args[len(s.args)-1] }
 
 func (s *smallDisk) logf(format string, args ...any) {
 	s.mu.Lock()
@@ -164,7 +164,7 @@ func (s *smallDisk) logf(format string, args ...any) {
 	}
 }
 
-func (s *smallDisk) problem(format string, args ...any) {
+func (s *smallDisk) recordProblem(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	s.logf("PROBLEM: %s", text)
 	s.mu.Lock()
@@ -174,7 +174,7 @@ func (s *smallDisk) problem(format string, args ...any) {
 	}
 }
 
-func (s *smallDisk) process() (*launch.Child, string) {
+func (s *smallDisk) process() (*launch.ChildNode, string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.node, s.http
@@ -186,7 +186,7 @@ func (s *smallDisk) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p, err := launch.StartChild(launch.Command{Program: s.cfg.Binary, DataDir: s.data(), Flags: s.args, Logs: logs})
+	p, err := launch.StartChild(launch.Command{Program: s.cfg.Binary, DataDir: s.dataDir(), Flags: s.args, Logs: logs})
 	if err != nil {
 		return errors.Join(err, logs.Close())
 	}
@@ -205,8 +205,8 @@ func (s *smallDisk) start(ctx context.Context) error {
 	return nil
 }
 
-// command runs a tidemill command against the node and decodes its JSON output into out, unless out is nil.
-func (s *smallDisk) command(ctx context.Context, out any, args ...string) error {
+// runCommand runs a tidemill command against the node and decodes its JSON output into out, unless out is nil.
+func (s *smallDisk) runCommand(ctx context.Context, out any, args ...string) error {
 	b, err := process.Run(ctx, s.cfg.Binary, append(args, "--server", s.server, "--json")...)
 	if err != nil || out == nil {
 		return err
@@ -230,7 +230,7 @@ func (s *smallDisk) run(ctx context.Context) error {
 		return err
 	}
 	questions := countsQueries(endlessSlots)
-	client, err := newLoad([]string{s.grpc()}, questions)
+	client, err := newLoad([]string{s.grpcAddress()}, questions)
 	if err != nil {
 		return err
 	}
@@ -238,7 +238,7 @@ func (s *smallDisk) run(ctx context.Context) error {
 	producing, halt := context.WithCancel(ctx)
 	defer halt()
 	rows.start(producing)
-	if err := client.answers(up); err != nil {
+	if err := client.awaitReplicas(up); err != nil {
 		halt()
 		rows.stop()
 		return err
@@ -251,7 +251,7 @@ func (s *smallDisk) run(ctx context.Context) error {
 	watchers.Go(func() { s.watchDisk(watching, rows) })
 	watchers.Go(func() { s.watchTraining(watching) })
 	watchers.Go(func() { s.sendRequests(watching, client) })
-	if err = s.drive(ctx, rows); err != nil {
+	if err = s.awaitEnd(ctx, rows); err != nil {
 		halt()
 	}
 	rows.stop()
@@ -269,7 +269,7 @@ func (s *smallDisk) run(ctx context.Context) error {
 		return ctx.Err()
 	}
 	if err != nil {
-		s.problem("%v", err)
+		s.recordProblem("%v", err)
 		return nil
 	}
 	s.mu.Lock()
@@ -278,11 +278,11 @@ func (s *smallDisk) run(ctx context.Context) error {
 		s.res.Mean = s.sum / s.n
 	}
 	s.mu.Unlock()
-	return s.check(ctx, rows)
+	return s.verifyLastSnapshot(ctx, rows)
 }
 
-// drive waits for the end of the run. Whenever a kill is due, it kills the node at the next peak of disk use.
-func (s *smallDisk) drive(ctx context.Context, rows *endless) error {
+// awaitEnd waits for the end of the run. Whenever a kill is due, it kills the node at the next peak of disk use.
+func (s *smallDisk) awaitEnd(ctx context.Context, rows *endlessProducer) error {
 	for kill := 1; kill <= s.cfg.Kills; kill++ {
 		due := s.began.Add(s.cfg.Lasts * time.Duration(kill) / time.Duration(s.cfg.Kills+1))
 		full := func() bool {
@@ -291,21 +291,21 @@ func (s *smallDisk) drive(ctx context.Context, rows *endless) error {
 			defer s.mu.Unlock()
 			return time.Now().After(due) && produced > s.cfg.Disk && float64(s.used) >= nearPeak*s.peak
 		}
-		if err := s.until(ctx, "the disk to fill up", s.cfg.Lasts+s.cfg.Patient, full); err != nil {
+		if err := s.waitUntil(ctx, "the disk to fill up", s.cfg.Lasts+s.cfg.Patient, full); err != nil {
 			return err
 		}
-		if err := s.kill(ctx); err != nil {
+		if err := s.killAndRestart(ctx); err != nil {
 			return err
 		}
 	}
-	return s.until(ctx, "rows of twice the disk's size", s.cfg.Lasts+s.cfg.Patient, func() bool {
+	return s.waitUntil(ctx, "rows of twice the disk's size", s.cfg.Lasts+s.cfg.Patient, func() bool {
 		n, produced, _ := rows.totals()
 		return time.Since(s.began) >= s.cfg.Lasts && produced >= disksToTake*s.cfg.Disk || n >= countsMaxRows
 	})
 }
 
-// until waits until the given condition is true, or the given timeout passes.
-func (s *smallDisk) until(ctx context.Context, what string, most time.Duration, holds func() bool) error {
+// waitUntil waits until the given condition is true, or the given timeout passes.
+func (s *smallDisk) waitUntil(ctx context.Context, what string, most time.Duration, holds func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
 	for !holds() {
@@ -323,8 +323,8 @@ func (s *smallDisk) until(ctx context.Context, what string, most time.Duration, 
 	return nil
 }
 
-// kill kills the node, restarts it, and waits until it trains again and serves a newer version.
-func (s *smallDisk) kill(ctx context.Context) error {
+// killAndRestart kills the node, restarts it, and waits until it trains again and serves a newer version.
+func (s *smallDisk) killAndRestart(ctx context.Context) error {
 	s.mu.Lock()
 	p, k, examples, version := s.node, SmallDiskKill{Used: s.used}, s.examples, s.version
 	s.node = nil
@@ -346,7 +346,7 @@ func (s *smallDisk) kill(ctx context.Context) error {
 		{"rows to be trained after a kill", &k.Trained, func() bool { return s.examples > examples }},
 		{"a newer version after a kill", &k.Version, func() bool { return s.version > version }},
 	} {
-		if err := s.until(ctx, w.what, s.cfg.Patient, func() bool { s.mu.Lock(); defer s.mu.Unlock(); return w.over() }); err != nil {
+		if err := s.waitUntil(ctx, w.what, s.cfg.Patient, func() bool { s.mu.Lock(); defer s.mu.Unlock(); return w.over() }); err != nil {
 			return err
 		}
 		*w.took = time.Since(began).Seconds()
@@ -360,10 +360,10 @@ func (s *smallDisk) kill(ctx context.Context) error {
 }
 
 // watchDisk periodically measures the size of the data directory.
-func (s *smallDisk) watchDisk(ctx context.Context, rows *endless) {
+func (s *smallDisk) watchDisk(ctx context.Context, rows *endlessProducer) {
 	logged, over := time.Now(), false
 	for retry.Sleep(ctx, diskPollInterval) {
-		used := diskspace.Used(s.data())
+		used := diskspace.UsedBytes(s.dataDir())
 		_, produced, refused := rows.totals()
 		s.mu.Lock()
 		s.used = used
@@ -376,7 +376,7 @@ func (s *smallDisk) watchDisk(ctx context.Context, rows *endless) {
 		s.mu.Unlock()
 		if used > s.cfg.Disk && !over {
 			over = true
-			s.problem("%d bytes of a disk of %d are in use", used, s.cfg.Disk)
+			s.recordProblem("%d bytes of a disk of %d are in use", used, s.cfg.Disk)
 		}
 		if time.Since(logged) > s.cfg.Lasts/20+5*time.Second {
 			logged = time.Now()
@@ -409,34 +409,34 @@ func (s *smallDisk) watchTraining(ctx context.Context) {
 }
 
 // sendRequests requests a prediction once per second. It ignores failures while the node is restarting.
-func (s *smallDisk) sendRequests(ctx context.Context, client *load) {
+func (s *smallDisk) sendRequests(ctx context.Context, client *loadGenerator) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for retry.Sleep(ctx, time.Second) {
 		rows := client.queries.rows(r)
 		for began, first := time.Now(), true; ; first = false {
 			up, _ := s.process()
-			a, err := client.try(ctx, 0, rows)
+			a, err := client.tryReplica(ctx, 0, rows)
 			now, _ := s.process()
 			if ctx.Err() != nil || err != nil && (up == nil || up != now) {
 				break
 			}
 			if err == nil {
-				s.answered(a.Version, time.Since(began), client.queries.check(a, int(rows.NumRows())))
+				s.recordAnswer(a.Version, time.Since(began), client.queries.check(a, int(rows.NumRows())))
 				break
 			}
 			if !first && time.Since(began) > s.cfg.Patient {
-				s.problem("a request was not answered in %v: %v", s.cfg.Patient, err)
+				s.recordProblem("a request was not answered in %v: %v", s.cfg.Patient, err)
 				break
 			}
-			client.reach(ctx, 0)
+			client.reconnect(ctx, 0)
 		}
 		rows.Release()
 	}
 }
 
-func (s *smallDisk) answered(version int64, took time.Duration, wrong string) {
+func (s *smallDisk) recordAnswer(version int64, took time.Duration, wrong string) {
 	if wrong != "" {
-		s.problem("%s", wrong)
+		s.recordProblem("%s", wrong)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -458,19 +458,19 @@ func (s *smallDisk) finish(ctx context.Context) error {
 	for n := 1; st.SnapshotExamples < s.res.Rows; n++ {
 		if st.Examples >= s.res.Rows {
 			// Without new rows the next snapshot may never be due, so request a savepoint.
-			_ = s.command(ctx, nil, "job", countsJob, "savepoint", fmt.Sprintf("end-%d", n))
+			_ = s.runCommand(ctx, nil, "job", countsJob, "savepoint", fmt.Sprintf("end-%d", n))
 		}
-		if err := s.command(ctx, &st, "job", countsJob); err != nil && ctx.Err() == nil {
+		if err := s.runCommand(ctx, &st, "job", countsJob); err != nil && ctx.Err() == nil {
 			return err
 		}
 		if !retry.Sleep(ctx, smallWait) {
 			return fmt.Errorf("%d of %d rows are trained, %d are in a snapshot: %w", st.Examples, s.res.Rows, st.SnapshotExamples, ctx.Err())
 		}
 	}
-	if err := s.command(ctx, nil, "job", countsJob, "finish"); err != nil {
+	if err := s.runCommand(ctx, nil, "job", countsJob, "finish"); err != nil {
 		return err
 	}
-	if err := s.command(ctx, &st, "job", countsJob, "wait", "--state", tidemill.JobFinished); err != nil {
+	if err := s.runCommand(ctx, &st, "job", countsJob, "wait", "--state", tidemill.JobFinished); err != nil {
 		return fmt.Errorf("the job did not finish: %w", err)
 	}
 	if st.Examples != s.res.Rows {

@@ -28,8 +28,8 @@ type SnapshotsConfig struct {
 // Snapshots measures full and incremental snapshots of a parameter server during training. For comparison, it also
 // times a plain write of as many bytes as each full snapshot has.
 func Snapshots(ctx context.Context, cfg SnapshotsConfig) (*report.Report, error) {
-	or(&cfg.Rows, 1_000_000)
-	or(&cfg.Touched, 0.01)
+	setDefault(&cfg.Rows, 1_000_000)
+	setDefault(&cfg.Touched, 0.01)
 	cfg.Runs = orRuns(cfg.Runs)
 	if cfg.Rows < 1000 || cfg.Touched < 0 || cfg.Touched > 1 {
 		return nil, tidemill.Invalid("%d rows with a changed share of %v", "give at least 1000 rows, and a share from 0 to 1", cfg.Rows, cfg.Touched)
@@ -47,7 +47,7 @@ func Snapshots(ctx context.Context, cfg SnapshotsConfig) (*report.Report, error)
 	}
 	r.Plots = append(r.Plots, report.Plot{
 		Title: "To disk, flushed", YLabel: "MB/s", Categories: []string{"full", "incremental", "dd"},
-		Series: []report.Series{medians(r, "", []string{"kind=full", "kind=incremental", "kind=dd"}, nil, "MB/s")},
+		Series: []report.Series{medianSeries(r, "", []string{"kind=full", "kind=incremental", "kind=dd"}, nil, "MB/s")},
 	})
 	r.Note("stall-ms is the time from the snapshot request, with all rows before its cut applied, until training can continue. peak-heap is the largest heap size during a snapshot, divided by the size before it.")
 	return r.Done(), nil
@@ -69,20 +69,20 @@ func (cfg *SnapshotsConfig) run(ctx context.Context, r *report.Report, dim, run 
 		return err
 	}
 	rng := rand.New(rand.NewPCG(cfg.Seed, uint64(run)))
-	w := t.worker(0, 256, rng)
+	w := t.newWorker(0, 256, rng)
 	all := zipf{uint64(cfg.Rows), 0}
 	seen := map[uint64]struct{}{}
 	touch := func() error {
-		all.distinct(rng, w.ids[0], seen)
+		all.drawDistinct(rng, w.ids[0], seen)
 		return w.push(ctx)
 	}
-	before := heap()
+	before := liveHeapBytes()
 	number := int64(0)
 	one := func(kind string, base int64) (int64, error) {
 		number++
 		var stall time.Duration
 		var applied []float64
-		var written wire.Written
+		var written wire.WrittenSnapshotPart
 		// Training resumes once the state is captured. Measure its push latency and the heap size.
 		marked, done := make(chan struct{}), make(chan struct{})
 		var trained sync.WaitGroup
@@ -114,7 +114,7 @@ func (cfg *SnapshotsConfig) run(ctx context.Context, r *report.Report, dim, run 
 		})
 		start := time.Now()
 		var once sync.Once
-		c, err := timed(func() (err error) {
+		c, err := measureTime(func() (err error) {
 			written, err = t.snapshot(ctx, number, base, func() {
 				once.Do(func() {
 					stall = time.Since(start)
@@ -137,16 +137,16 @@ func (cfg *SnapshotsConfig) run(ctx context.Context, r *report.Report, dim, run 
 		}
 		m := c.metrics(1, "snapshots")
 		delete(m, "snapshots/s")
-		r.Add("kind="+kind, 1, merge(m, map[string]float64{
+		r.Add("kind="+kind, 1, mergeMetrics(m, map[string]float64{
 			"MB/s": float64(bytes) / 1e6 / c.seconds, "MB": float64(bytes) / 1e6, "stall-ms": 1e3 * stall.Seconds(), "peak-heap": float64(peak) / float64(before),
-		}, latencies(applied, "push-")))
+		}, latencyMetrics(applied, "push-")))
 		return bytes, nil
 	}
 	bytes, err := one("full", 0)
 	if err != nil {
 		return err
 	}
-	c, err := timed(func() error { return writeFlushed(filepath.Join(dir, "dd"), bytes) })
+	c, err := measureTime(func() error { return writeFlushed(filepath.Join(dir, "dd"), bytes) })
 	if err != nil {
 		return err
 	}

@@ -79,14 +79,14 @@ func Staleness(ctx context.Context, cfg StalenessConfig) ([]StalenessResult, err
 			var runs []staleRun
 			for run := range cfg.Runs {
 				dir := filepath.Join(cfg.Dir, fmt.Sprintf("%s-%d-%d", w.Name, staleness, run))
-				r, err := train(ctx, &cfg, w, staleness, dir)
+				r, err := trainPrefilled(ctx, &cfg, w, staleness, dir)
 				if err != nil {
 					return out, fmt.Errorf("%s at staleness %d: %w", w.Name, staleness, err)
 				}
 				_ = os.RemoveAll(dir) // the caller removes any leftovers
 				runs = append(runs, r)
 			}
-			r := median(runs)
+			r := medianRun(runs)
 			r.Data, r.Staleness, r.Partitions, r.Slots, r.Runs = w.Name, staleness, cfg.Partitions, cfg.Slots, cfg.Runs
 			out = append(out, r)
 			if cfg.Done != nil {
@@ -104,12 +104,12 @@ type staleRun struct {
 	seconds float64
 }
 
-func (r *staleRun) speed() float64 { return float64(r.status.Examples) / r.seconds }
+func (r *staleRun) rowsPerSecond() float64 { return float64(r.status.Examples) / r.seconds }
 
-// median returns the result of the run with the median speed, together with the range of speed and loss over all runs.
-func median(runs []staleRun) StalenessResult {
+// medianRun returns the result of the run with the median speed, together with the range of speed and loss over all runs.
+func medianRun(runs []staleRun) StalenessResult {
 	slices.SortFunc(runs, func(a, b staleRun) int {
-		if a.speed() < b.speed() {
+		if a.rowsPerSecond() < b.rowsPerSecond() {
 			return -1
 		}
 		return 1
@@ -123,30 +123,30 @@ func median(runs []staleRun) StalenessResult {
 	m := runs[len(runs)/2]
 	p := m.status.Progress
 	return StalenessResult{
-		Batch: m.batch, Rows: m.status.Examples, Seconds: m.seconds, RowsPerSecond: m.speed(), Slowest: runs[0].speed(), Fastest: runs[len(runs)-1].speed(),
+		Batch: m.batch, Rows: m.status.Examples, Seconds: m.seconds, RowsPerSecond: m.rowsPerSecond(), Slowest: runs[0].rowsPerSecond(), Fastest: runs[len(runs)-1].rowsPerSecond(),
 		Loss: p.Loss, LossSpread: most - least, LastLoss: m.status.Recent.Loss, Accuracy: p.Accuracy, PriorLoss: p.PriorLoss, Digests: len(digests),
 	}
 }
 
-// train runs one job over a pre-filled topic.
-func train(ctx context.Context, cfg *StalenessConfig, w demo.Workload, staleness int, dir string) (out staleRun, err error) {
-	over := make(chan end, 1)
-	err = launch.With(ctx, node.Config{
+// trainPrefilled runs one job over a pre-filled topic.
+func trainPrefilled(ctx context.Context, cfg *StalenessConfig, w demo.Workload, staleness int, dir string) (out staleRun, err error) {
+	over := make(chan jobEnd, 1)
+	err = launch.WithNode(ctx, node.Config{
 		Trainer: notifyEnd(over),
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}, Slots: cfg.Slots,
-	}, func(ctx context.Context, n *launch.Local) error {
+	}, func(ctx context.Context, n *launch.LocalNode) error {
 		doc, err := fill(ctx, cfg, n, w, staleness)
 		if err != nil {
 			return err
 		}
-		out, err = finish(ctx, n, doc, over)
+		out, err = submitAndWait(ctx, n, doc, over)
 		return err
 	})
 	return out, err
 }
 
 // fill appends the workload's rows to its topic and returns the job.
-func fill(ctx context.Context, cfg *StalenessConfig, n *launch.Local, w demo.Workload, staleness int) (*spec.Document, error) {
+func fill(ctx context.Context, cfg *StalenessConfig, n *launch.LocalNode, w demo.Workload, staleness int) (*spec.Document, error) {
 	yaml, err := examples.FS.ReadFile(w.Job)
 	if err != nil {
 		return nil, err
@@ -200,14 +200,14 @@ func exampleRows(name string) ([]byte, error) {
 	return io.ReadAll(z)
 }
 
-// end records a job's change of state, normally its end.
-type end struct {
+// jobEnd records a job's change of state, normally its end.
+type jobEnd struct {
 	state, reason string
 	at            time.Time
 }
 
-// finish submits the job, waits for its end, and returns its status and duration.
-func finish(ctx context.Context, n *launch.Local, doc *spec.Document, over <-chan end) (staleRun, error) {
+// submitAndWait submits the job, waits for its end, and returns its status and duration.
+func submitAndWait(ctx context.Context, n *launch.LocalNode, doc *spec.Document, over <-chan jobEnd) (staleRun, error) {
 	out := staleRun{batch: doc.Spec.Train.Batch}
 	t, err := n.Leader(ctx)
 	if err != nil {

@@ -75,13 +75,13 @@ func copyLive(to, from string) error {
 }
 
 // disruptStream moves or restores the stream. The caller must have reserved the nodes with reserveAll.
-func (c *chaos) disruptStream(ctx context.Context, f fault, prog *progress) {
+func (c *chaos) disruptStream(ctx context.Context, f fault, prog *progressTracker) {
 	defer func() {
 		for _, s := range c.fleet.nodes {
-			c.release(s.name)
+			c.releaseNodes(s.name)
 		}
 	}()
-	c.count(f.role, f.kind)
+	c.recordFault(f.role, f.kind)
 	c.logf("%-5s stream, %v", f.kind, f.lasts.Round(10*time.Millisecond))
 	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.Patient)
 	defer cancel()
@@ -93,7 +93,7 @@ func (c *chaos) disruptStream(ctx context.Context, f fault, prog *progress) {
 		_, err = c.restoreStream(undo, f.pick%2 == 0, prog)
 	}
 	if err != nil {
-		c.problem("%s of the stream: %v", f.kind, err)
+		c.recordViolation("%s of the stream: %v", f.kind, err)
 	}
 }
 
@@ -115,9 +115,9 @@ func (c *chaos) moveStream(ctx context.Context, f fault) error {
 func (c *chaos) startStream(ctx context.Context, moved bool) error {
 	f, s := c.fleet, c.fleet.nodes[0]
 	if moved && f.net != nil {
-		rpc, err1 := f.net.Move(s.name, false, s.rpc)
-		gossip, err2 := f.net.Move(s.name, true, s.gossip)
-		stream, err3 := f.net.Move(s.name, false, s.stream)
+		rpc, err1 := f.net.MovePort(s.name, false, s.rpc)
+		gossip, err2 := f.net.MovePort(s.name, true, s.gossip)
+		stream, err3 := f.net.MovePort(s.name, false, s.stream)
 		if err := errors.Join(err1, err2, err3); err != nil {
 			return err
 		}
@@ -131,7 +131,7 @@ func (c *chaos) startStream(ctx context.Context, moved bool) error {
 	if err := f.launch(s, "--join", strings.Join(seeds, ",")); err != nil {
 		return err
 	}
-	if err := f.ready(ctx, s); err != nil {
+	if err := f.awaitReady(ctx, s); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -145,7 +145,7 @@ func (c *chaos) startStream(ctx context.Context, moved bool) error {
 // status requests a job's status, retrying until a trainer answers.
 func (c *chaos) status(ctx context.Context, job string) (st jobs.Status, err error) {
 	for {
-		out, err := c.fleet.run(ctx, "job", job, "--server", c.fleet.server())
+		out, err := c.fleet.runCommand(ctx, "job", job, "--server", c.fleet.serverAddress())
 		if err == nil {
 			return st, json.Unmarshal(out, &st)
 		}
@@ -158,8 +158,8 @@ func (c *chaos) status(ctx context.Context, job string) (st jobs.Status, err err
 func (c *chaos) backupDir() string { return filepath.Join(c.cfg.Dir, "backup") }
 
 // backUp takes a backup into the run's backup directory.
-func (c *chaos) backUp(ctx context.Context) (t backup.Taken, err error) {
-	out, err := c.fleet.run(ctx, "backup", c.backupDir(), "--server", c.fleet.nodes[0].rpc.Inside, "--stream-url", c.fleet.streamURL())
+func (c *chaos) backUp(ctx context.Context) (t backup.TakeResult, err error) {
+	out, err := c.fleet.runCommand(ctx, "backup", c.backupDir(), "--server", c.fleet.nodes[0].rpc.Inside, "--stream-url", c.fleet.streamURL())
 	if err != nil {
 		return t, err
 	}
@@ -169,16 +169,16 @@ func (c *chaos) backUp(ctx context.Context) (t backup.Taken, err error) {
 // restoreStream kills the stream node, replaces its directory with the last backup, restarts it, and produces all rows
 // again. The other nodes keep running. It returns the number of restored snapshots, after checking that each has the
 // digest of its original.
-func (c *chaos) restoreStream(ctx context.Context, moved bool, prog *progress) (snapshots int, err error) {
+func (c *chaos) restoreStream(ctx context.Context, moved bool, prog *progressTracker) (snapshots int, err error) {
 	f := c.fleet
-	defer c.load.excuse()()
+	defer c.load.allowFailures()()
 	f.nodes[0].kill()
 	lost, published, err := readStore(ctx, f.storeDir(), c.queries.model)
 	if err != nil {
 		return 0, fmt.Errorf("the store before the restore: %w", err)
 	}
 	c.replaced = append(c.replaced, published...)
-	if err := empty(f.streamDir()); err != nil {
+	if err := clearDir(f.streamDir()); err != nil {
 		return 0, err
 	}
 	command := []string{f.binary, "restore", c.backupDir(), "--data-dir", f.dataDir(f.nodes[0].name)}
@@ -215,7 +215,7 @@ func (c *chaos) produceAgain() error {
 	p := c.producer
 	c.busy[roleProducer] = true
 	c.mu.Unlock()
-	defer c.release(roleProducer)
+	defer c.releaseNodes(roleProducer)
 	p.Kill()
 	return c.produce()
 }
@@ -232,7 +232,7 @@ func (c *chaos) replicasAgree(ctx context.Context) error {
 	for since := time.Now(); ; {
 		newest, err := int64(0), error(nil)
 		for i := range c.load.clients {
-			a, terr := c.load.try(ctx, i, rows)
+			a, terr := c.load.tryReplica(ctx, i, rows)
 			newest, err = max(newest, a.Version), errors.Join(err, terr)
 		}
 		if err != nil {
@@ -258,7 +258,7 @@ func readStore(ctx context.Context, dir, served string) (map[int64]string, []tid
 		return nil, nil, err
 	}
 	defer b.Close()
-	chain, err := snapshot.Snapshots(b, countsJob)
+	chain, err := snapshot.ManifestChain(b, countsJob)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -282,12 +282,12 @@ func readStore(ctx context.Context, dir, served string) (map[int64]string, []tid
 			return nil, nil, err
 		}
 	}
-	published, err := champions(ctx, b, served)
+	published, err := readChampions(ctx, b, served)
 	return digests, published, err
 }
 
-// empty deletes the contents of a directory, which may be a mount point.
-func empty(dir string) error {
+// clearDir deletes the contents of a directory, which may be a mount point.
+func clearDir(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))

@@ -31,7 +31,7 @@ func TestSlowKinds(t *testing.T) {
 		if !slices.Equal(got, c.want) || errors.Is(err, tidemill.ErrInvalid) != c.refused {
 			t.Errorf("%+v, network %v: %v, %v", c.cfg, c.network, got, err)
 		}
-		p := &planner{r: rand.New(rand.NewPCG(7, 3)), network: true, disk: true, every: time.Second, slow: got}
+		p := &faultPlanner{r: rand.New(rand.NewPCG(7, 3)), network: true, disk: true, every: time.Second, slow: got}
 		drawn := map[string]bool{}
 		for range 1000 {
 			drawn[p.next().kind] = true

@@ -23,10 +23,10 @@ const (
 	postClients = 2
 )
 
-// posted measures appends over HTTP in each format, with an idempotency key for each request. The CPU time includes
+// measureHTTPAppends measures appends over HTTP in each format, with an idempotency key for each request. The CPU time includes
 // that of the clients.
-func posted(ctx context.Context, r *report.Report, n *launch.Local, cfg *StreamConfig, logf func(string, map[string]float64)) error {
-	batches, err := cut(cfg.Source, min(cfg.Rows, 100*postRows), postRows)
+func measureHTTPAppends(ctx context.Context, r *report.Report, n *launch.LocalNode, cfg *StreamConfig, logf func(string, map[string]float64)) error {
+	batches, err := readBatches(cfg.Source, min(cfg.Rows, 100*postRows), postRows)
 	defer func() {
 		for _, rec := range batches {
 			rec.Release()
@@ -53,7 +53,7 @@ func posted(ctx context.Context, r *report.Report, n *launch.Local, cfg *StreamC
 		}
 		t.Close()
 		url := "http://" + n.Info().HTTP + "/v1/topics/http-" + f.name + "/rows"
-		c, err := timed(func() error {
+		c, err := measureTime(func() error {
 			g, ctx := errgroup.WithContext(ctx)
 			g.SetLimit(postClients)
 			for i, rec := range batches {
@@ -91,7 +91,7 @@ func postRowsOnce(ctx context.Context, client *http.Client, url, contentType, ke
 	if err != nil {
 		return err
 	}
-	var got topics.Appended
+	var got topics.AppendResponse
 	if json.Unmarshal(answer, &got) != nil || got.Rows != want {
 		return fmt.Errorf("an append of %d rows was answered with %s: %s", want, resp.Status, answer)
 	}

@@ -43,7 +43,7 @@ type StreamConfig struct {
 //   - parsing them from CSV and Arrow files
 //   - transforming them into a model's inputs, if the source is clicks
 func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
-	or(&cfg.Rows, 200_000)
+	setDefault(&cfg.Rows, 200_000)
 	cfg.Runs = orRuns(cfg.Runs)
 	if cfg.Source == nil {
 		cfg.Source = &workload.Clicks{Seed: 1}
@@ -72,13 +72,13 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 	}
 	for run := range cfg.Runs {
 		dir := filepath.Join(cfg.Dir, fmt.Sprint("stream-", run))
-		err := launch.With(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.Local) error {
+		err := launch.WithNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.LocalNode) error {
 			for _, batch := range cfg.Batches {
-				rows, err := cut(cfg.Source, cfg.Rows, batch)
+				rows, err := readBatches(cfg.Source, cfg.Rows, batch)
 				if err != nil {
 					return err
 				}
-				err = streamed(ctx, r, n.Stream(), fmt.Sprint("rows", batch), rows, batch, logf)
+				err = measureAppendAndRead(ctx, r, n.Stream(), fmt.Sprint("rows", batch), rows, batch, logf)
 				for _, rec := range rows {
 					rec.Release()
 				}
@@ -86,7 +86,7 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 					return err
 				}
 			}
-			return posted(ctx, r, n, &cfg, logf)
+			return measureHTTPAppends(ctx, r, n, &cfg, logf)
 		})
 		if err == nil {
 			err = os.RemoveAll(dir)
@@ -94,12 +94,12 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 		if err != nil {
 			return nil, fmt.Errorf("stream: %w", err)
 		}
-		if err := parsed(r, &cfg, logf); err != nil {
+		if err := measureParsing(r, &cfg, logf); err != nil {
 			return nil, fmt.Errorf("stream: %w", err)
 		}
 	}
 	if clicks, ok := cfg.Source.(*workload.Clicks); ok {
-		if err := transformed(r, clicks, cfg.Rows, cfg.Runs, logf); err != nil {
+		if err := measureTransforms(r, clicks, cfg.Rows, cfg.Runs, logf); err != nil {
 			return nil, fmt.Errorf("stream: %w", err)
 		}
 	}
@@ -107,8 +107,8 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 	return r.Done(), nil
 }
 
-// cut reads the rows [0, n) of src, in batches of the given size.
-func cut(src workload.Source, n int64, batch int) ([]arrow.RecordBatch, error) {
+// readBatches reads the rows [0, n) of src, in batches of the given size.
+func readBatches(src workload.Source, n int64, batch int) ([]arrow.RecordBatch, error) {
 	var out []arrow.RecordBatch
 	for first := int64(0); first < n; first += int64(batch) {
 		rec, err := src.Read(first, int(min(int64(batch), n-first)))
@@ -127,15 +127,15 @@ func totalRows(rows []arrow.RecordBatch) (n int64) {
 	return n
 }
 
-// streamed measures how fast rows are appended to a new topic and read back.
-func streamed(ctx context.Context, r *report.Report, stream source.Stream, topic string, rows []arrow.RecordBatch, batch int, logf func(string, map[string]float64)) error {
+// measureAppendAndRead measures how fast rows are appended to a new topic and read back.
+func measureAppendAndRead(ctx context.Context, r *report.Report, stream source.Stream, topic string, rows []arrow.RecordBatch, batch int, logf func(string, map[string]float64)) error {
 	t, err := stream.Create(ctx, topic, 1, rows[0].Schema())
 	if err != nil {
 		return err
 	}
 	defer t.Close()
 	n := totalRows(rows)
-	c, err := timed(func() error {
+	c, err := measureTime(func() error {
 		for i, rec := range rows {
 			if _, err := t.Append(ctx, 0, rec, fmt.Sprintf("bench/%d", i+1)); err != nil {
 				return err
@@ -150,7 +150,7 @@ func streamed(ctx context.Context, r *report.Report, stream source.Stream, topic
 	m := c.metrics(n, "rows")
 	r.Add(name, n, m)
 	logf(name, m)
-	c, err = timed(func() error {
+	c, err = measureTime(func() error {
 		for _, err := range source.Scan(ctx, t, 0, tidemill.Range{Next: n}, batch) {
 			if err != nil {
 				return err
@@ -168,10 +168,10 @@ func streamed(ctx context.Context, r *report.Report, stream source.Stream, topic
 	return nil
 }
 
-// parsed measures how fast the rows are parsed from CSV and Arrow files in memory.
-func parsed(r *report.Report, cfg *StreamConfig, logf func(string, map[string]float64)) error {
+// measureParsing measures how fast the rows are parsed from CSV and Arrow files in memory.
+func measureParsing(r *report.Report, cfg *StreamConfig, logf func(string, map[string]float64)) error {
 	const batch = 4096
-	rows, err := cut(cfg.Source, min(cfg.Rows, 10*batch), batch)
+	rows, err := readBatches(cfg.Source, min(cfg.Rows, 10*batch), batch)
 	defer func() {
 		for _, rec := range rows {
 			rec.Release()
@@ -187,7 +187,7 @@ func parsed(r *report.Report, cfg *StreamConfig, logf func(string, map[string]fl
 			return err
 		}
 		data := b.Bytes()
-		c, err := timed(func() error {
+		c, err := measureTime(func() error {
 			f, err := file.OpenRows("rows", bytes.NewReader(data), file.Options{Format: format, Schema: rows[0].Schema()})
 			if err != nil {
 				return err
@@ -254,8 +254,8 @@ func writeArrow(w io.Writer, rows []arrow.RecordBatch) error {
 // writeOnly hides all methods of a writer except Write.
 type writeOnly struct{ io.Writer }
 
-// transformed measures how fast clicks are converted into the inputs of the benchmark's logistic regression.
-func transformed(r *report.Report, clicks *workload.Clicks, n int64, runs int, logf func(string, map[string]float64)) error {
+// measureTransforms measures how fast clicks are converted into the inputs of the benchmark's logistic regression.
+func measureTransforms(r *report.Report, clicks *workload.Clicks, n int64, runs int, logf func(string, map[string]float64)) error {
 	yaml, err := ClicksJob(ClicksJobConfig{})
 	if err != nil {
 		return err
@@ -269,7 +269,7 @@ func transformed(r *report.Report, clicks *workload.Clicks, n int64, runs int, l
 		return err
 	}
 	const batch = 512
-	rows, err := cut(clicks, min(n, 64*batch), batch)
+	rows, err := readBatches(clicks, min(n, 64*batch), batch)
 	if err != nil {
 		return err
 	}
@@ -289,7 +289,7 @@ func transformed(r *report.Report, clicks *workload.Clicks, n int64, runs int, l
 			do   func(rec arrow.RecordBatch) error
 		}{
 			{"transform", func(rec arrow.RecordBatch) error {
-				return errors.Join(m.Plan.Sparse(ws, &in, rec, nil), m.Plan.Numeric(ws, &in, rec, nil), m.Plan.Labels(&in, rec))
+				return errors.Join(m.Plan.Sparse(ws, &in, rec, nil), m.Plan.FillDense(ws, &in, rec, nil), m.Plan.Labels(&in, rec))
 			}},
 			{"lookup", func(rec arrow.RecordBatch) error {
 				err := m.Plan.Sparse(ws, &in, rec, nil)
@@ -297,7 +297,7 @@ func transformed(r *report.Report, clicks *workload.Clicks, n int64, runs int, l
 				return err
 			}},
 		} {
-			c, err := timed(func() error {
+			c, err := measureTime(func() error {
 				for _, rec := range rows {
 					if err := op.do(rec); err != nil {
 						return err

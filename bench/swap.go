@@ -42,11 +42,11 @@ type timedRequest struct {
 // Swap measures how a change of the serving version affects requests. It compares the latency near swaps with that at
 // other times, while the same process trains and publishes the model repeatedly. A failed request makes the run fail.
 func Swap(ctx context.Context, cfg SwapConfig) (*report.Report, error) {
-	or(&cfg.Lasts, 15*time.Second)
-	or(&cfg.Every, time.Second)
-	or(&cfg.Rate, 2000)
-	or(&cfg.Asked, 200)
-	or(&cfg.Near, 100*time.Millisecond)
+	setDefault(&cfg.Lasts, 15*time.Second)
+	setDefault(&cfg.Every, time.Second)
+	setDefault(&cfg.Rate, 2000)
+	setDefault(&cfg.Asked, 200)
+	setDefault(&cfg.Near, 100*time.Millisecond)
 	if cfg.Lasts < 0 || cfg.Every < 0 || cfg.Rate < 1 || cfg.Asked < 1 || cfg.Asked > 100_000 {
 		return nil, tidemill.Invalid("a duration or rate below 0", "leave it out for its default")
 	}
@@ -67,7 +67,7 @@ func Swap(ctx context.Context, cfg SwapConfig) (*report.Report, error) {
 		if err := s.fill(ctx, clicks, 0, 20_000, appendRows); err != nil {
 			return err
 		}
-		if err := s.until(ctx, 1); err != nil {
+		if err := s.awaitServedOffset(ctx, 1); err != nil {
 			return err
 		}
 		send, done, err := (&ServeConfig{Rows: 20_000}).requester(s, "grpc", clicks, 16)
@@ -88,7 +88,7 @@ func Swap(ctx context.Context, cfg SwapConfig) (*report.Report, error) {
 		feeding, stop := context.WithTimeout(ctx, lasts)
 		defer stop()
 		var g errgroup.Group
-		g.Go(func() error { return steady(feeding, s, clicks, 20_000, cfg.Rate) })
+		g.Go(func() error { return appendAtRate(feeding, s, clicks, 20_000, cfg.Rate) })
 		g.Go(func() (err error) {
 			all, err = cfg.sendAll(feeding, ctx, send)
 			return err
@@ -104,7 +104,7 @@ func Swap(ctx context.Context, cfg SwapConfig) (*report.Report, error) {
 	cfg.fill(r, all, live, start)
 	if cfg.Size > 0 {
 		for _, w := range cfg.swapPatterns(clicks) {
-			if err := cfg.large(ctx, r, dir, clicks, w); err != nil {
+			if err := cfg.measureLargeSwaps(ctx, r, dir, clicks, w); err != nil {
 				return nil, fmt.Errorf("swap: %w", err)
 			}
 		}
@@ -112,8 +112,8 @@ func Swap(ctx context.Context, cfg SwapConfig) (*report.Report, error) {
 	return r.Done(), nil
 }
 
-// steady appends rows at a rate until ctx ends.
-func steady(ctx context.Context, s *servedNode, clicks *workload.Clicks, first int64, rate int) error {
+// appendAtRate appends rows at a rate until ctx ends.
+func appendAtRate(ctx context.Context, s *servedNode, clicks *workload.Clicks, first int64, rate int) error {
 	const every = 50 * time.Millisecond
 	begin := time.Now()
 	tick := time.NewTicker(every)
@@ -181,8 +181,8 @@ func (cfg *SwapConfig) fill(r *report.Report, all []timedRequest, live []liveEve
 		}
 		series.X, series.Y = append(series.X, a.at.Sub(start).Seconds()), append(series.Y, 1e3*a.took.Seconds())
 	}
-	r.Add("when=around", int64(len(near)), merge(latencies(near, ""), map[string]float64{"requests": float64(len(near)), "swaps": float64(len(swaps))}))
-	r.Add("when=away", int64(len(away)), merge(latencies(away, ""), map[string]float64{"requests": float64(len(away))}))
+	r.Add("when=around", int64(len(near)), mergeMetrics(latencyMetrics(near, ""), map[string]float64{"requests": float64(len(near)), "swaps": float64(len(swaps))}))
+	r.Add("when=away", int64(len(away)), mergeMetrics(latencyMetrics(away, ""), map[string]float64{"requests": float64(len(away))}))
 	r.Plots = append(r.Plots, report.Plot{Title: "Latency of each request", XLabel: "seconds", YLabel: "ms", Series: []report.Series{series}})
 	r.Note(fmt.Sprintf("%d swaps, %d versions answered, no request failed. Around means within %v of a swap.", len(swaps), len(versions), cfg.Near))
 	if len(swaps) == 0 {

@@ -103,9 +103,9 @@ const topicName = "clicks"
 // appendRows is the usual number of rows per append.
 const appendRows = 2048
 
-// chunkOf returns the number of rows per append. It is less than appendRows if some partition would otherwise stay
+// rowsPerAppend returns the number of rows per append. It is less than appendRows if some partition would otherwise stay
 // empty.
-func chunkOf(rows int64, partitions int) int64 {
+func rowsPerAppend(rows int64, partitions int) int64 {
 	n := int64(partitions)
 	return min(appendRows, (rows+n-1)/n)
 }
@@ -123,13 +123,13 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.Profile != nil && model.Isolated(doc.Spec) {
+	if cfg.Profile != nil && model.NeedsIsolation(doc.Spec) {
 		// The signals of Go's profiler corrupt the memory of the engine's library. The cause is unknown.
 		return nil, tidemill.Invalid("cannot take a CPU profile with the engine %s, because profiling crashes its library", "use perf record, or profile the native engine", doc.Spec.Engine)
 	}
 	clicks := &workload.Clicks{Seed: cfg.Seed, Drift: cfg.Drift}
 	dir := filepath.Join(cfg.Dir, fmt.Sprintf("clicks-%d-%g-%d-%d", cfg.Seed, cfg.Drift, cfg.Rows, cfg.Partitions))
-	if chunkOf(cfg.Rows, cfg.Partitions) < appendRows {
+	if rowsPerAppend(cfg.Rows, cfg.Partitions) < appendRows {
 		dir += "-even"
 	}
 	if cfg.File != "" {
@@ -157,13 +157,13 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 		Architecture: s.Architecture.Kind, Optimizer: s.Optimizer.Sparse.Kind, Batch: s.Train.Batch, Staleness: s.Train.Staleness,
 		Partitions: cfg.Partitions, Slots: cfg.Slots, Profile: driver.Profiles[0],
 	}
-	over := make(chan end, 1)
+	over := make(chan jobEnd, 1)
 	var failures atomic.Int64
-	err = launch.With(ctx, node.Config{
+	err = launch.WithNode(ctx, node.Config{
 		Trainer: notifyEnd(over),
 		Worker:  worker.Events{Device: func(string, error) { failures.Add(1) }},
-		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}, Slots: cfg.Slots, RecordPS: tail.record,
-	}, func(ctx context.Context, n *launch.Local) error {
+		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}, Slots: cfg.Slots, RecordPS: tail.recordPushes,
+	}, func(ctx context.Context, n *launch.LocalNode) error {
 		sums := map[string]string{}
 		for name, data := range cfg.Models {
 			sum, err := snapshot.WriteGraph(ctx, n.Bucket(), data)
@@ -175,7 +175,7 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 		if len(sums) > 0 {
 			doc.Change(func(s *tidemill.Spec) { s.Files = sums })
 		}
-		return measure(ctx, &cfg, n, doc, over, res)
+		return measureTraining(ctx, &cfg, n, doc, over, res)
 	})
 	if err != nil {
 		return nil, err
@@ -202,17 +202,17 @@ func emptyStore(dir string) error {
 }
 
 // notifyEnd returns event handlers that send a job's state changes to over. A change is dropped if the channel is full.
-func notifyEnd(over chan<- end) trainer.Events {
+func notifyEnd(over chan<- jobEnd) trainer.Events {
 	return trainer.Events{State: func(_, state, reason string) {
 		select {
-		case over <- end{state, reason, time.Now()}:
+		case over <- jobEnd{state, reason, time.Now()}:
 		default:
 		}
 	}}
 }
 
-// measure submits the job and fills in res.
-func measure(ctx context.Context, cfg *TrainConfig, n *launch.Local, doc *spec.Document, over <-chan end, res *TrainResult) error {
+// measureTraining submits the job and fills in res.
+func measureTraining(ctx context.Context, cfg *TrainConfig, n *launch.LocalNode, doc *spec.Document, over <-chan jobEnd, res *TrainResult) error {
 	if cfg.Profile != nil {
 		if err := pprof.StartCPUProfile(cfg.Profile); err != nil {
 			return fmt.Errorf("profile: %w: %w", tidemill.ErrConflict, err)
@@ -226,7 +226,7 @@ func measure(ctx context.Context, cfg *TrainConfig, n *launch.Local, doc *spec.D
 	var run staleRun
 	loaded, err := loadFile(ctx, cfg, n)
 	if err == nil {
-		run, err = finish(ctx, n, doc, over)
+		run, err = submitAndWait(ctx, n, doc, over)
 		run.seconds, res.LoadSeconds = run.seconds+loaded, loaded
 	}
 	after := readUsage()
@@ -259,7 +259,7 @@ func measure(ctx context.Context, cfg *TrainConfig, n *launch.Local, doc *spec.D
 }
 
 // loadFile appends cfg.File, if there is one, to the topic. It returns the seconds that this took.
-func loadFile(ctx context.Context, cfg *TrainConfig, n *launch.Local) (seconds float64, err error) {
+func loadFile(ctx context.Context, cfg *TrainConfig, n *launch.LocalNode) (seconds float64, err error) {
 	if cfg.File == "" {
 		return 0, nil
 	}
@@ -279,13 +279,13 @@ func produceClicks(ctx context.Context, cfg *TrainConfig, clicks *workload.Click
 	if _, err := os.Stat(full); err == nil {
 		return nil
 	}
-	err := launch.With(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.Local) error {
+	err := launch.WithNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.LocalNode) error {
 		topic, err := n.Stream().Create(ctx, topicName, cfg.Partitions, clicks.Schema())
 		if err != nil {
 			return err
 		}
 		defer topic.Close()
-		chunk := chunkOf(cfg.Rows, cfg.Partitions)
+		chunk := rowsPerAppend(cfg.Rows, cfg.Partitions)
 		for k, first := 0, int64(0); first < cfg.Rows; k, first = k+1, first+chunk {
 			rec := clicks.Batch(first, int(min(chunk, cfg.Rows-first)))
 			_, err := topic.Append(ctx, k%cfg.Partitions, rec, fmt.Sprintf("bench/%d", k+1))

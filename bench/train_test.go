@@ -49,7 +49,7 @@ func TestTrain(t *testing.T) {
 
 // The job trains the same model on any number of partitions, and its AUC is that of the same rows.
 func TestTrainOnManyPartitions(t *testing.T) {
-	testrun.Slow(t, "it trains on 100 partitions")
+	testrun.SkipUnlessSlow(t, "it trains on 100 partitions")
 	job, err := ClicksJob(ClicksJobConfig{Batch: 50, Round: 400})
 	if err != nil {
 		t.Fatal(err)

@@ -154,7 +154,7 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	fmt.Fprintf(&b, "architecture: %s\noptimizer: {sparse: %s, dense: %s}\n", architecture, sparse, dense)
 	// With reduction: sum, a row has the same weight at any batch size. Adam is insensitive to the scale of the
 	// gradients.
-	rounds := cfg.rounds()
+	rounds := cfg.roundsYAML()
 	if cfg.Round == 0 && !cfg.FromOneRow {
 		rounds += fmt.Sprintf(", first_batch: %d", cfg.Batch)
 	}
@@ -162,9 +162,9 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	return []byte(b.String()), nil
 }
 
-// rounds returns the YAML settings of the train section that come from the fields Lanes, Round and PS. Each setting is
+// roundsYAML returns the YAML settings of the train section that come from the fields Lanes, Round and PS. Each setting is
 // preceded by a comma.
-func (cfg *ClicksJobConfig) rounds() (keys string) {
+func (cfg *ClicksJobConfig) roundsYAML() (keys string) {
 	if cfg.Lanes != 0 {
 		keys = fmt.Sprintf(", lanes: %d", cfg.Lanes)
 	}
@@ -192,7 +192,7 @@ func autoJob(cfg ClicksJobConfig, memory string, names []string) []byte {
 		fmt.Fprintf(&b, "  - {column: c%d, hash: {}}\n", i+1)
 	}
 	every := cmp.Or(cfg.Snapshots, "10s")
-	fmt.Fprintf(&b, "architecture: {kind: auto}\ntrain: {staleness: %d, snapshot: {every: %s}%s", cfg.Staleness, every, cfg.rounds())
+	fmt.Fprintf(&b, "architecture: {kind: auto}\ntrain: {staleness: %d, snapshot: {every: %s}%s", cfg.Staleness, every, cfg.roundsYAML())
 	if cfg.Batch > 0 {
 		fmt.Fprintf(&b, ", batch: %d", cfg.Batch)
 	}

@@ -9,9 +9,9 @@ import (
 	pscore "github.com/tidemill/tidemill/ps/core"
 )
 
-// tail keeps the last tenth of the predictions that the parameter server applies. For a job that trains in time order at
+// predictionTail keeps the last tenth of the predictions that the parameter server applies. For a job that trains in time order at
 // staleness 0, these are the predictions for the last tenth of the stream.
-type tail struct {
+type predictionTail struct {
 	from, next int64 // row range [from, next) of the stream's last tenth
 
 	mu      sync.Mutex
@@ -20,10 +20,10 @@ type tail struct {
 	labels  []bool    // guarded by mu
 }
 
-func newTail(rows int64) *tail { return &tail{from: rows - rows/10, next: rows} }
+func newTail(rows int64) *predictionTail { return &predictionTail{from: rows - rows/10, next: rows} }
 
-// record collects the predictions of applied pushes. It is used as node.Config.RecordPS.
-func (t *tail) record(_ string, _ *pscore.Event, effects []pscore.Effect) {
+// recordPushes collects the predictions of applied pushes. It is used as node.Config.RecordPS.
+func (t *predictionTail) recordPushes(_ string, _ *pscore.Event, effects []pscore.Effect) {
 	for _, e := range effects {
 		if req, ok := e.Payload.(*ps.Pushed); ok && e.Kind == pscore.Apply && req.Tag != nil {
 			t.add(e.Range.Next-e.Range.First, req.Tag.Outcomes)
@@ -32,14 +32,14 @@ func (t *tail) record(_ string, _ *pscore.Event, effects []pscore.Effect) {
 }
 
 // add records the outcomes of the next applied rows.
-func (t *tail) add(rows int64, outcomes []byte) {
+func (t *predictionTail) add(rows int64, outcomes []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	first := t.applied
 	if t.applied += rows; t.applied <= t.from {
 		return
 	}
-	for i, o := range outcome.Outcomes(outcomes) {
+	for i, o := range outcome.DecodeOutcomes(outcomes) {
 		if first+int64(i) >= t.from {
 			t.scores, t.labels = append(t.scores, float64(o.Score)), append(t.labels, o.Label >= 0.5)
 		}
@@ -47,7 +47,7 @@ func (t *tail) add(rows int64, outcomes []byte) {
 }
 
 // auc returns the AUC of the predictions, and that of the true probabilities on the last tenth of the stream.
-func (t *tail) auc(clicks *workload.Clicks) (got, best float64) {
+func (t *predictionTail) auc(clicks *workload.Clicks) (got, best float64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.scores) == 0 {

@@ -14,8 +14,8 @@ type zipf struct {
 	s float64
 }
 
-// rank draws a value and returns its rank, where 0 is the most frequent. If s is 0, the draw is uniform.
-func (z zipf) rank(r *rand.Rand) uint64 {
+// drawRank draws a value and returns its rank, where 0 is the most frequent. If s is 0, the draw is uniform.
+func (z zipf) drawRank(r *rand.Rand) uint64 {
 	u, n := r.Float64(), float64(z.n)
 	var x float64
 	switch z.s {
@@ -29,15 +29,15 @@ func (z zipf) rank(r *rand.Rand) uint64 {
 	return min(z.n-1, uint64(x)-1)
 }
 
-// id maps a rank to an id. The ids are spread over all 64 bits, like hashed values.
-func id(rank uint64) uint64 { return tidemill.Mix(rank + 1) }
+// idForRank maps a rank to an id. The ids are spread over all 64 bits, like hashed values.
+func idForRank(rank uint64) uint64 { return tidemill.Mix(rank + 1) }
 
-// distinct fills dst with distinct ids, as in a pull request, and returns the number of draws needed. len(dst) must be
+// drawDistinct fills dst with distinct ids, as in a pull request, and returns the number of draws needed. len(dst) must be
 // at most a quarter of z.n.
-func (z zipf) distinct(r *rand.Rand, dst []uint64, seen map[uint64]struct{}) (draws int) {
+func (z zipf) drawDistinct(r *rand.Rand, dst []uint64, seen map[uint64]struct{}) (draws int) {
 	clear(seen)
 	for i := 0; i < len(dst); draws++ {
-		v := id(z.rank(r))
+		v := idForRank(z.drawRank(r))
 		if _, ok := seen[v]; ok {
 			continue
 		}

@@ -83,7 +83,7 @@ func (j *newJob) chooseSteps(ctx context.Context, s *tidemill.Spec) error {
 // addAlerts adds the rate of alerts and its notices to the status of a job without a label.
 func (st *Status) addAlerts(s *tidemill.Spec) {
 	st.Alerts, st.Notices = st.Validation.Alerts(s), slices.Clone(st.Notices)
-	if what := st.Alerts.Flood(); what != "" {
+	if what := st.Alerts.HighRateWarning(); what != "" {
 		st.Notices = append(st.Notices, wire.Notice{Kind: wire.NoticeAlerts, What: what})
 	}
 	if st.Alerts.Full {

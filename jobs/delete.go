@@ -56,7 +56,7 @@ func (svc *Service) Delete(ctx context.Context, kind, name string, dry bool, by 
 	case DeletesModel:
 		return svc.deleteModel(ctx, name, dry, by)
 	}
-	return Deletion{}, tidemill.Invalid("%q cannot be deleted", "give job or model", snapshot.Clip(kind))
+	return Deletion{}, tidemill.Invalid("%q cannot be deleted", "give job or model", snapshot.TruncateText(kind))
 }
 
 // checkEnded returns an error if the job has not ended, or if its cleanup is still in progress.
@@ -75,7 +75,7 @@ func (svc *Service) checkEnded(ctx context.Context, job string) error {
 }
 
 func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deletion, error) {
-	if _, err := svc.pipe(ctx, job); !errors.Is(err, tidemill.ErrNotFound) {
+	if _, err := svc.pipeStatus(ctx, job); !errors.Is(err, tidemill.ErrNotFound) {
 		if err != nil {
 			return Deletion{}, err
 		}
@@ -107,13 +107,13 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 	if d.Note, err = svc.stopOwnPipe(ctx, job, dry); err != nil || dry {
 		return d, err
 	}
-	chain, err := snapshot.Snapshots(b, job)
+	chain, err := snapshot.ManifestChain(b, job)
 	if err != nil {
 		return d, err
 	}
 	// Keep one last record in the job's numbered sequence of snapshots, as a fence. A new job of this name continues
 	// the numbering from there, and a late write by a stale process fails because its number is taken.
-	last, m, err := snapshot.Latest(ctx, chain)
+	last, m, err := snapshot.LatestRecordNumber(ctx, chain)
 	if err != nil && !errors.Is(err, tidemill.ErrCorrupt) {
 		return d, err
 	}
@@ -160,7 +160,7 @@ func (svc *Service) ownTopics(ctx context.Context, job string) ([]string, error)
 	}
 	var own []string
 	for _, topic := range all {
-		if topic == deadletter.Topic(job) || strings.HasPrefix(topic, job+".replay-") {
+		if topic == deadletter.TopicName(job) || strings.HasPrefix(topic, job+".replay-") {
 			own = append(own, topic)
 		}
 	}
@@ -210,7 +210,7 @@ func (svc *Service) deleteModel(ctx context.Context, model string, dry bool, by 
 		return d, err
 	}
 	err = registry.DeleteModel(ctx, b, model, by, time.Now())
-	_ = skew.Withdraw(ctx, svc.cfg.Sessions, model) // the reports also expire by themselves
+	_ = skew.DeleteReports(ctx, svc.cfg.Sessions, model) // the reports also expire by themselves
 	if svc.cfg.Judge != nil {
 		svc.cfg.Judge.Offered(model) // the judge may still be following versions of this model
 	}

@@ -20,14 +20,14 @@ func (j *newJob) lowerRules(ctx context.Context) (err error) {
 	if j.oldest, err = jobrecord.OldestMembers(ctx, j.svc.cfg.Sessions); err != nil {
 		return err
 	}
-	if !j.doc.Spec.Label.Delay.IsZero() && j.oldest.Lack(edition.LabelDelay) {
+	if !j.doc.Spec.Label.Delay.IsZero() && j.oldest.LacksCapability(edition.LabelDelay) {
 		return j.unknownKey("label.delay")
 	}
 	if j.from.Name != "" {
 		return nil
 	}
 	was := j.doc.Spec.Rules
-	if j.doc.Within(j.oldest.Rules) {
+	if j.doc.CapEdition(j.oldest.Rules) {
 		j.note(fmt.Sprintf("the job gets rules: %d instead of %d, because older programs run on %s; submit it again after their upgrade to get the newer rules",
 			j.doc.Spec.Rules, was, strings.Join(j.oldest.Members, ", ")))
 	}
@@ -38,7 +38,7 @@ func (j *newJob) lowerRules(ctx context.Context) (err error) {
 // step that infers a setting, because inference depends on the edition.
 func (j *newJob) inheritRules(context.Context) error {
 	if j.origin != nil {
-		j.doc.By(j.origin.Spec.Rules)
+		j.doc.ApplyEdition(j.origin.Spec.Rules)
 	}
 	return nil
 }
@@ -69,7 +69,7 @@ func newerKey(s *tidemill.Spec) string {
 // rankingKey returns a job-file key for ranking models that s uses, or "". Members without
 // edition.RankingKeys would ignore such keys.
 func rankingKey(s *tidemill.Spec) string {
-	if i := feature.Attends(s); i >= 0 {
+	if i := feature.FirstAttentionFeature(s); i >= 0 {
 		return fmt.Sprintf("features[%d].multi_hot.attend", i)
 	}
 	for i := range s.Columns {
@@ -91,7 +91,7 @@ func rankingKey(s *tidemill.Spec) string {
 // unknownKey returns the error for a job key that the oldest members do not support.
 func (j *newJob) unknownKey(key string) error {
 	return &tidemill.InputError{
-		Place:  j.doc.Place(key),
+		Place:  j.doc.PositionOf(key),
 		What:   fmt.Sprintf("the job needs %s, which the older programs on %s do not know", key, strings.Join(j.oldest.Members, ", ")),
 		Remedy: "upgrade these nodes first",
 	}
@@ -99,15 +99,15 @@ func (j *newJob) unknownKey(key string) error {
 
 // checkRules rejects a job if some member does not support its edition of the rules or one of its keys.
 func (j *newJob) checkRules(context.Context) error {
-	if key := newerKey(j.doc.Spec); key != "" && j.oldest.Lack(edition.InferredKeys) {
+	if key := newerKey(j.doc.Spec); key != "" && j.oldest.LacksCapability(edition.InferredKeys) {
 		return j.unknownKey(key)
 	}
-	if key := rankingKey(j.doc.Spec); key != "" && j.oldest.Lack(edition.RankingKeys) {
+	if key := rankingKey(j.doc.Spec); key != "" && j.oldest.LacksCapability(edition.RankingKeys) {
 		return j.unknownKey(key)
 	}
-	if rules := j.doc.Spec.Rules; !j.oldest.Know(rules) {
+	if rules := j.doc.Spec.Rules; !j.oldest.KnowsEdition(rules) {
 		return &tidemill.InputError{
-			Place:  j.doc.Place("rules"),
+			Place:  j.doc.PositionOf("rules"),
 			What:   fmt.Sprintf("the job has rules: %d, and the older programs on %s could not read its snapshots and versions", rules, strings.Join(j.oldest.Members, ", ")),
 			Remedy: fmt.Sprintf("upgrade these nodes first, or write rules: %d", j.oldest.Rules),
 		}

@@ -19,7 +19,7 @@ const shownRecords = 50
 // Events returns the history of a job and of its versions, oldest first.
 func (svc *Service) Events(ctx context.Context, job string) ([]jobrecord.Event, error) {
 	a, err := svc.record(ctx, job)
-	_, perr := svc.pipe(ctx, job)
+	_, perr := svc.pipeStatus(ctx, job)
 	if err != nil && perr != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (svc *Service) Events(ctx context.Context, job string) ([]jobrecord.Event, 
 }
 
 func (svc *Service) snapshotsMade(ctx context.Context, a *tidemill.Assignment) ([]jobrecord.Event, error) {
-	chain, err := snapshot.Snapshots(svc.cfg.Bucket, a.Job)
+	chain, err := snapshot.ManifestChain(svc.cfg.Bucket, a.Job)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (svc *Service) snapshotsMade(ctx context.Context, a *tidemill.Assignment) (
 	for _, n := range numbers[max(0, len(numbers)-shownRecords):] {
 		m, err := snapshot.ReadManifest(ctx, chain, n)
 		switch {
-		case err != nil && !retry.Lost(err):
+		case err != nil && !retry.IsDataLoss(err):
 			return nil, err
 		case err == nil && m.Fence == nil:
 			out = append(out, jobrecord.Event{At: m.Created, Kind: "snapshot", What: fmt.Sprintf("snapshot %d of %d examples", m.Number, m.Examples)})
@@ -72,14 +72,14 @@ func (svc *Service) versionsMade(ctx context.Context, a *tidemill.Assignment) ([
 	var out []jobrecord.Event
 	for _, n := range numbers[max(0, len(numbers)-shownRecords):] {
 		ds, err := registry.ReadDecisions(ctx, b, model, n)
-		if err != nil && !retry.Lost(err) {
+		if err != nil && !retry.IsDataLoss(err) {
 			return nil, err
 		}
 		for _, d := range ds {
 			out = append(out, jobrecord.Event{At: d.At, Kind: "version", What: fmt.Sprintf("version %d is %s by %s: %s", n, d.Decision, d.By, d.Reason)})
 		}
 	}
-	chain, err := registry.Champions(b, model)
+	chain, err := registry.ChampionChain(b, model)
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func (svc *Service) versionsMade(ctx context.Context, a *tidemill.Assignment) ([
 	}
 	for _, n := range numbers[max(0, len(numbers)-shownRecords):] {
 		c, err := registry.ReadChampion(ctx, chain, n)
-		if err != nil && !retry.Lost(err) {
+		if err != nil && !retry.IsDataLoss(err) {
 			return nil, err
 		}
 		if err == nil && c.Kind != registry.ChampionFence && c.Kind != "gate" {

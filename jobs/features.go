@@ -40,7 +40,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 		if was := &j.origin.Spec; was.Choice != nil && was.Label.Column == doc.Spec.Label.Column {
 			if readsLabel(was) && !was.Label.Delay.IsZero() && !j.knowsDelay() {
 				return &tidemill.InputError{
-					Place:  doc.Place("label"),
+					Place:  doc.PositionOf("label"),
 					What:   "the job would inherit inputs that hold earlier labels, and it does not state how late labels arrive",
 					Remedy: "add label.delay; the job that it starts from had " + was.Label.Delay.String(),
 				}
@@ -54,11 +54,11 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 				if needsTime(s) && s.Time.Column == "" {
 					s.Time.Column = cmp.Or(was.Time.Column, was.Train.OrderBy)
 				}
-				if !doc.Says("rules") || !edition.StableFeatures.In(s.Rules) || !edition.StableFeatures.In(was.Rules) {
+				if !doc.SetsKey("rules") || !edition.StableFeatures.In(s.Rules) || !edition.StableFeatures.In(was.Rules) {
 					s.Rules = was.Rules
 				}
 				inheritColumns(s, was)
-				if !doc.Says("series") && s.Label.Delay.Time > 0 {
+				if !doc.SetsKey("series") && s.Label.Delay.Time > 0 {
 					s.Series = was.Series
 				}
 				if s.Train.Batch == 0 && merged.InTimeOrder(s) == merged.InTimeOrder(was) {
@@ -76,15 +76,15 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	rows, schema := feature.NewRows(doc.Spec, info.Schema), feature.Extend(doc.Spec, info.Schema)
-	labels := autospec.NewLabels(doc.Spec.Label.Column).Keeping()
+	rows, schema := feature.NewRows(doc.Spec, info.Schema), feature.ExtendSchema(doc.Spec, info.Schema)
+	labels := autospec.NewLabels(doc.Spec.Label.Column).EnableSampling()
 	if former, err := jobrecord.Read(ctx, svc.cfg.Records, doc.Spec.Model); err == nil {
 		labels.Former = &former.Spec.Label
 	} else if !errors.Is(err, tidemill.ErrNotFound) {
 		return err
 	}
 	err = source.Sample(ctx, topic, info, int64(min(labelRows, labelCells/max(1, info.Schema.NumFields()))), func(_ int, rec arrow.RecordBatch) {
-		if rec, err := rows.Of(rec); err == nil { // add the computed columns, as for the feature sample
+		if rec, err := rows.FilterAndCompute(rec); err == nil { // add the computed columns, as for the feature sample
 			labels.Add(rec)
 			rec.Release()
 		}
@@ -93,7 +93,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 		return err
 	}
 	return doc.Fill(func(s *tidemill.Spec) error {
-		if err := autospec.Choose(s, schema, sample, labels); err != nil {
+		if err := autospec.InferSettings(s, schema, sample, labels); err != nil {
 			return err
 		}
 		if needsTime(s) && s.Time.Column == "" {
@@ -101,7 +101,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 				return err
 			}
 		}
-		if j.oldest.Lack(edition.InferredKeys) {
+		if j.oldest.LacksCapability(edition.InferredKeys) {
 			s.Features = slices.DeleteFunc(s.Features, newerPart)
 		}
 		for _, m := range s.Columns { // each declared windowed aggregate becomes a feature
@@ -114,7 +114,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 			}
 		}
 		updates := s.Updates
-		if s.Time.Column == "" && !doc.Says("updates") { // the inferred setting applies only once the job has a time column
+		if s.Time.Column == "" && !doc.SetsKey("updates") { // the inferred setting applies only once the job has a time column
 			s.Updates = tidemill.UpdateSpec{}
 		}
 		err := j.tryColumns(ctx, s)
@@ -134,7 +134,7 @@ func (j *newJob) featureSample(ctx context.Context) (sample autospec.Sample, err
 		if partition != last {
 			last, sample = partition, append(sample, nil)
 		}
-		if rec, err := rows.Of(rec); err != nil {
+		if rec, err := rows.FilterAndCompute(rec); err != nil {
 			broken = err
 		} else {
 			sample[len(sample)-1] = append(sample[len(sample)-1], rec)

@@ -17,10 +17,10 @@ import (
 )
 
 // Uploads returns the receiver of the graph and model files that clients upload before a submit.
-func (svc *Service) Uploads() *upload.Desk { return svc.uploads }
+func (svc *Service) Uploads() *upload.Receiver { return svc.uploads }
 
-// graphs returns the checksums of the graph and model files that job records refer to.
-func (svc *Service) graphs(ctx context.Context) (map[string]bool, error) {
+// referencedChecksums returns the checksums of the graph and model files that job records refer to.
+func (svc *Service) referencedChecksums(ctx context.Context) (map[string]bool, error) {
 	used := map[string]bool{}
 	all, err := jobrecord.All(ctx, svc.cfg.Records)
 	if err != nil {
@@ -47,11 +47,11 @@ func (svc *Service) fitGraph(ctx context.Context, doc *spec.Document, schema *ar
 	if s.Architecture.Kind != tidemill.Graph {
 		return nil, nil
 	}
-	place := doc.Place("architecture.file")
+	place := doc.PositionOf("architecture.file")
 	if s.Architecture.Graph == "" {
 		return nil, &tidemill.InputError{Place: place, What: "the graph file was not sent along", Remedy: "submit with a client that supports graph files"}
 	}
-	svc.uploads.Note(s.Architecture.Graph)
+	svc.uploads.ProtectGraph(s.Architecture.Graph)
 	data, err := snapshot.ReadGraph(ctx, svc.cfg.Bucket, s.Architecture.Graph)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, &tidemill.InputError{Place: place, What: err.Error(), Remedy: "submit again to upload the file again"}
@@ -87,7 +87,7 @@ func (svc *Service) tryGraph(ctx context.Context, doc *spec.Document, schema *ar
 	err = svc.cfg.TryGraph(ctx, doc.Spec, encoded, data)
 	var in *tidemill.InputError
 	if errors.As(err, &in) {
-		return &tidemill.InputError{Place: doc.Place("architecture.file"), What: in.What, Remedy: in.Remedy}
+		return &tidemill.InputError{Place: doc.PositionOf("architecture.file"), What: in.What, Remedy: in.Remedy}
 	}
 	return err
 }

@@ -168,7 +168,7 @@ func (svc *Service) addImported(ctx context.Context, o *Import, v *snapshot.Vers
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	ctx, stop := completing(ctx) // finish even if the command is cancelled, so that the version gets its file and the judge is notified
+	ctx, stop := completionContext(ctx) // finish even if the command is cancelled, so that the version gets its file and the judge is notified
 	defer stop()
 	if err := registry.AddVersion(ctx, svc.cfg.Bucket, v); err != nil {
 		return err
@@ -310,11 +310,11 @@ func (svc *Service) importLabel(ctx context.Context, o *Import) (*tidemill.Spec,
 	if err := svc.checkNameFree(ctx, o.Model); err != nil {
 		return nil, nil, err
 	}
-	return svc.labelIn(ctx, o, nil)
+	return svc.inferLabelFromTopic(ctx, o, nil)
 }
 
-// labelIn infers the label from its values in topic. If topic is nil, it opens o.Topic.
-func (svc *Service) labelIn(ctx context.Context, o *Import, topic source.Topic) (*tidemill.Spec, []string, error) {
+// inferLabelFromTopic infers the label from its values in topic. If topic is nil, it opens o.Topic.
+func (svc *Service) inferLabelFromTopic(ctx context.Context, o *Import, topic source.Topic) (*tidemill.Spec, []string, error) {
 	given := tidemill.Spec{Model: o.Model, Stream: tidemill.StreamSpec{Topic: o.Topic}, Label: tidemill.LabelSpec{Column: o.Label}}
 	doc, err := spec.Parse(spec.Write(&given), o.File)
 	if err != nil {
@@ -327,7 +327,7 @@ func (svc *Service) labelIn(ctx context.Context, o *Import, topic source.Topic) 
 	if topic == nil {
 		defer j.topic.Close()
 	}
-	if !feature.Extend(doc.Spec, j.info.Schema).HasField(o.Label) {
+	if !feature.ExtendSchema(doc.Spec, j.info.Schema).HasField(o.Label) {
 		return nil, nil, tidemill.Invalid("topic %s has no column %q", "it has "+strings.Join(columnNames(j.info.Schema), ", "), o.Topic, o.Label)
 	}
 	err = j.readLabel(ctx)
@@ -352,7 +352,7 @@ func importedFiles(m *model.Model) (*snapshot.VersionFiles, error) {
 	}
 	v := &snapshot.VersionFiles{Spec: *s, SchemaIPC: schema}
 	for _, t := range m.Layout.Tables {
-		v.Tables = append(v.Tables, snapshot.Frozen{TableSpec: t.TableSpec})
+		v.Tables = append(v.Tables, snapshot.VersionTable{TableSpec: t.TableSpec})
 	}
 	for _, t := range m.Layout.Tensors {
 		values := make([]float32, t.Len())

@@ -37,8 +37,8 @@ const (
 	checkTolerance = 1e-3
 )
 
-// candidate is a file that is being imported.
-type candidate struct {
+// pendingImport is a file that is being imported.
+type pendingImport struct {
 	svc    *Service
 	o      *Import
 	spec   *tidemill.Spec
@@ -51,22 +51,22 @@ type candidate struct {
 	assumedLogits, assumedPositive bool  // assumptions about the file that must be verified on the sample
 }
 
-func (c *candidate) note(format string, args ...any) {
+func (c *pendingImport) note(format string, args ...any) {
 	c.notes = append(c.notes, fmt.Sprintf(format, args...))
 }
 
 // newCandidate matches the inputs of a loaded model file to the topic's columns, and adds the file to s. The caller
 // must release the candidate's sample.
-func (svc *Service) newCandidate(ctx context.Context, o *Import, s *tidemill.Spec, topic source.Topic, info source.Info) (*candidate, error) {
+func (svc *Service) newCandidate(ctx context.Context, o *Import, s *tidemill.Spec, topic source.Topic, info source.Info) (*pendingImport, error) {
 	oldest, err := jobrecord.OldestMembers(ctx, svc.cfg.Sessions)
 	if err != nil {
 		return nil, err
 	}
-	c := &candidate{svc: svc, o: o, spec: s}
+	c := &pendingImport{svc: svc, o: o, spec: s}
 	switch facts := o.ImportSpec; {
 	case facts.Missing != nil && (math.IsNaN(*facts.Missing) || math.IsInf(*facts.Missing, 0)):
 		return nil, importError(o, "leave --missing out", "the marker for missing values is not a finite number")
-	case !oldest.Lack(edition.ImportFacts):
+	case !oldest.LacksCapability(edition.ImportFacts):
 		s.Import = &facts
 	case facts.Missing != nil || facts.Categorical != nil:
 		return nil, importError(o, "upgrade these nodes first", "the older programs on %s know neither --missing nor --categorical", strings.Join(oldest.Members, ", "))
@@ -74,14 +74,14 @@ func (svc *Service) newCandidate(ctx context.Context, o *Import, s *tidemill.Spe
 		c.note("the file is read as the older programs on %s read it; import it again after their upgrade", strings.Join(oldest.Members, ", "))
 	}
 	s.Files = map[string]string{o.File: o.Sum}
-	c.file = expr.ModelOf(s, o.File)
+	c.file = expr.LoadedModel(s, o.File)
 	if c.sample, err = sampleOf(ctx, topic, info, int64(min(importRows, importCells/max(1, info.Schema.NumFields())))); err != nil {
 		return nil, err
 	}
 	if s.Import != nil && s.Import.Categorical == nil {
 		s.Import.Categorical = expr.FindCategorical(s, c.sample, o.File, o.Columns)
 	}
-	if c.joins, err = expr.Joins(s, c.sample, o.File, o.Columns); err != nil {
+	if c.joins, err = expr.MatchModelInputs(s, c.sample, o.File, o.Columns); err != nil {
 		c.sample.Release()
 		return nil, withFilePlace(err, o.File)
 	}
@@ -97,7 +97,7 @@ func (svc *Service) newCandidate(ctx context.Context, o *Import, s *tidemill.Spe
 func sampleOf(ctx context.Context, topic source.Topic, info source.Info, n int64) (arrow.RecordBatch, error) {
 	empty := array.NewRecordBuilder(memory.DefaultAllocator, info.Schema)
 	defer empty.Release()
-	parts, fit := []arrow.RecordBatch{empty.NewRecordBatch()}, rows.NewFitter(info.Schema, nil)
+	parts, fit := []arrow.RecordBatch{empty.NewRecordBatch()}, rows.NewSchemaConverter(info.Schema, nil)
 	defer func() { rows.ReleaseAll(parts) }()
 	err := source.Sample(ctx, topic, info, n, func(_ int, rec arrow.RecordBatch) {
 		if rec, err := fit.Fit(rec); err == nil { // skip batches whose schema has changed since info was read
@@ -111,7 +111,7 @@ func sampleOf(ctx context.Context, topic source.Topic, info source.Info, n int64
 }
 
 // rowsToCheck encodes evenly spaced rows of the sample, and for each input some rows in which it is missing.
-func (c *candidate) rowsToCheck() ([]byte, error) {
+func (c *pendingImport) rowsToCheck() ([]byte, error) {
 	n := int(c.sample.NumRows())
 	most := min(n, checkRows, max(1, int(int64(n)*checkBytes/int64(max(1, rows.Size(c.sample))))))
 	var chosen []int
@@ -140,9 +140,9 @@ func (c *candidate) rowsToCheck() ([]byte, error) {
 }
 
 // compile adds the file's scores to the spec, and returns the model if it passes the checks. The caller closes it.
-func (c *candidate) compile(ctx context.Context) (*model.Model, error) {
+func (c *pendingImport) compile(ctx context.Context) (*model.Model, error) {
 	s, schema := c.spec, c.sample.Schema()
-	scores, err := c.scores()
+	scores, err := c.outputExprs()
 	if err = cmp.Or(err, c.checkInputs()); err != nil {
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func (c *candidate) compile(ctx context.Context) (*model.Model, error) {
 		s.Columns = append(s.Columns, tidemill.MemorySpec{Name: name, Expr: score})
 		s.Features = append(s.Features, tidemill.FeatureSpec{Name: name, Column: name, Raw: true})
 	}
-	m, err := model.CompileIn(ctx, c.svc.cfg.Bucket, s, schema, engine.Options{})
+	m, err := model.CompileFromStore(ctx, c.svc.cfg.Bucket, s, schema, engine.Options{})
 	if err != nil {
 		return nil, withFilePlace(err, c.o.File)
 	}
@@ -170,7 +170,7 @@ func (c *candidate) compile(ctx context.Context) (*model.Model, error) {
 
 // checkInputs adds a note about values that match none of the model's categories. It returns an error if no value of a
 // column matches.
-func (c *candidate) checkInputs() error {
+func (c *pendingImport) checkInputs() error {
 	if len(c.o.Columns) == 0 && len(c.joins) > 1 && c.joins[0].Input == "" {
 		c.note("the file does not name its inputs, so it gets the topic's numeric columns in order; --columns names others")
 	}
@@ -185,7 +185,7 @@ func (c *candidate) checkInputs() error {
 	return nil
 }
 
-func (c *candidate) checkAnswers(m *model.Model) error {
+func (c *pendingImport) checkAnswers(m *model.Model) error {
 	files, err := importedFiles(m)
 	if err != nil {
 		return err
@@ -196,11 +196,11 @@ func (c *candidate) checkAnswers(m *model.Model) error {
 	}
 	defer loaded.Close()
 	if c.o.Check != nil {
-		if err := c.compare(loaded.NewScorer()); err != nil {
+		if err := c.checkPredictions(loaded.NewScorer()); err != nil {
 			return err
 		}
 	}
-	usable := feature.Drop(c.sample, m.Plan.Check(c.sample, true))
+	usable := feature.DropRows(c.sample, m.Plan.Check(c.sample, true))
 	defer usable.Release()
 	if usable.NumRows() == 0 {
 		c.note("topic %s has no labelled rows, so the model was not tried on any", c.spec.Stream.Topic)
@@ -211,7 +211,7 @@ func (c *candidate) checkAnswers(m *model.Model) error {
 	if err != nil {
 		return err
 	}
-	labels, _, err := scorer.Truth(usable)
+	labels, _, err := scorer.LabelsAndWeights(usable)
 	switch {
 	case err != nil:
 		return err
@@ -223,7 +223,7 @@ func (c *candidate) checkAnswers(m *model.Model) error {
 
 // checkLink rejects a regressor whose outputs fit the labels far better when read as logarithms. Exporters drop the
 // link function of a Poisson or Tweedie loss.
-func (c *candidate) checkLink(answers, labels []float32) error {
+func (c *pendingImport) checkLink(answers, labels []float32) error {
 	if c.o.Scale != "" || c.o.NoCheck || c.o.Check != nil || c.spec.Label.Offset != 0 || len(labels) < 100 || slices.Min(labels) < 0 || !c.file.MayLackLink {
 		return nil
 	}
@@ -239,7 +239,7 @@ func (c *candidate) checkLink(answers, labels []float32) error {
 }
 
 // checkClasses verifies the assumptions about a classifier on the sample, and warns if its ranking is inverted.
-func (c *candidate) checkClasses(answers, labels []float32) error {
+func (c *pendingImport) checkClasses(answers, labels []float32) error {
 	sheet, width, others := evalmetrics.New(c.spec.Label), len(answers)/len(labels), 0
 	for i, y := range labels {
 		if err := sheet.Add(float64(y), 1, answers[i*width:][:width]); err != nil {
@@ -269,11 +269,11 @@ func (c *candidate) checkClasses(answers, labels []float32) error {
 	return nil
 }
 
-// expected returns the columns of check that hold the library's predictions, one for each output of the version.
-func (c *candidate) expected(check arrow.RecordBatch) ([]arrow.Array, error) {
+// expectedColumns returns the columns of check that hold the library's predictions, one for each output of the version.
+func (c *pendingImport) expectedColumns(check arrow.RecordBatch) ([]arrow.Array, error) {
 	var extra, named []arrow.Array
 	for i, f := range check.Schema().Fields() {
-		if c.sample.Schema().HasField(f.Name) || !feature.Summed(f.Type) {
+		if c.sample.Schema().HasField(f.Name) || !feature.IsSummable(f.Type) {
 			continue
 		}
 		extra = append(extra, check.Column(i))
@@ -297,8 +297,8 @@ func (c *candidate) expected(check arrow.RecordBatch) ([]arrow.Array, error) {
 	return out, nil
 }
 
-// compare rejects the file unless the version's predictions equal those in Import.Check.
-func (c *candidate) compare(scorer *predict.Scorer) error {
+// checkPredictions rejects the file unless the version's predictions equal those in Import.Check.
+func (c *pendingImport) checkPredictions(scorer *predict.Scorer) error {
 	check, err := predict.DecodeRows(c.o.Check)
 	if err != nil || check == nil {
 		return importError(c.o, "send them as an Arrow IPC stream", "the rows to check cannot be read: %v", err)
@@ -308,7 +308,7 @@ func (c *candidate) compare(scorer *predict.Scorer) error {
 	if n == 0 {
 		return importError(c.o, "give a few hundred rows", "there are no rows to check")
 	}
-	columns, err := c.expected(check)
+	columns, err := c.expectedColumns(check)
 	if err != nil {
 		return err
 	}
@@ -333,7 +333,7 @@ func (c *candidate) compare(scorer *predict.Scorer) error {
 			if allowed := checkTolerance*max(spread, math.Abs(y-label.Offset)) + 1e-6*math.Abs(y); !(math.Abs(got-y) <= allowed) || math.IsInf(y, 0) {
 				differs[i] = true
 				if first == "" {
-					first = fmt.Sprintf("row %d (%s) gets %.6g instead of %.6g", i+1, c.describe(check, i), got, y)
+					first = fmt.Sprintf("row %d (%s) gets %.6g instead of %.6g", i+1, c.describeInputs(check, i), got, y)
 				}
 			}
 		}
@@ -347,8 +347,8 @@ func (c *candidate) compare(scorer *predict.Scorer) error {
 	return nil
 }
 
-// describe formats the first few inputs of a row, for an error message.
-func (c *candidate) describe(rec arrow.RecordBatch, row int) string {
+// describeInputs formats the first few inputs of a row, for an error message.
+func (c *pendingImport) describeInputs(rec arrow.RecordBatch, row int) string {
 	var values []string
 	for _, j := range c.joins[:min(len(c.joins), 8)] {
 		for _, at := range rec.Schema().FieldIndices(j.Column) {

@@ -16,22 +16,22 @@ import (
 // This file matches the outputs of an imported file to the label. If the file is ambiguous, the user must set an
 // option, or a note states the assumption.
 
-// score returns the expression for one output or class of the file.
-func (c *candidate) score(k int) string {
+// scoreExpr returns the expression for one output or class of the file.
+func (c *pendingImport) scoreExpr(k int) string {
 	class := strconv.Itoa(k)
 	if k < len(c.file.Classes) {
 		class = c.file.Classes[k]
 	}
-	return expr.Score(c.o.File, class, c.o.Columns)
+	return expr.ScoreExpression(c.o.File, class, c.o.Columns)
 }
 
 // classNames returns the names of the file's n classes. Unnamed classes are numbered from 0.
-func (c *candidate) classNames(n int) ([]string, error) {
+func (c *pendingImport) classNames(n int) ([]string, error) {
 	switch {
 	case len(c.o.Classes) == n:
 		return c.o.Classes, nil
 	case len(c.o.Classes) > 0:
-		return nil, importError(c.o, "name each class once, in the file's order", "--classes has %d names, and the file predicts %s", len(c.o.Classes), c.file.Says())
+		return nil, importError(c.o, "name each class once, in the file's order", "--classes has %d names, and the file predicts %s", len(c.o.Classes), c.file.DescribeOutput())
 	case len(c.file.Classes) == n:
 		return c.file.Classes, nil
 	}
@@ -42,8 +42,8 @@ func (c *candidate) classNames(n int) ([]string, error) {
 	return names, nil
 }
 
-// scores returns an expression for each output of the imported version, and sets c.outputs.
-func (c *candidate) scores() ([]string, error) {
+// outputExprs returns an expression for each output of the imported version, and sets c.outputs.
+func (c *pendingImport) outputExprs() ([]string, error) {
 	m, o, l := c.file, c.o, &c.spec.Label
 	scales := []string{ScaleProbability, ScaleLogOdds}
 	if l.Type == tidemill.Regression {
@@ -53,18 +53,18 @@ func (c *candidate) scores() ([]string, error) {
 	case o.Scale != "" && !slices.Contains(scales, o.Scale):
 		return nil, importError(o, "use "+strings.Join(scales, " or "), "the scale %q does not fit the label in column %s", o.Scale, l.Column)
 	case o.Scale == ScaleLogOdds && m.Predicts != foreign.Number:
-		return nil, importError(o, "leave --scale out", "it predicts %s", m.Says())
+		return nil, importError(o, "leave --scale out", "it predicts %s", m.DescribeOutput())
 	case l.Type == tidemill.Multiclass:
 		return c.classScores()
 	case l.Type != tidemill.Regression:
 		score, err := c.binaryScore()
 		return []string{score}, err
 	case m.Predicts != foreign.Number:
-		return nil, importError(o, "import a regressor", "it predicts %s, and column %s is a number", m.Says(), l.Column)
+		return nil, importError(o, "import a regressor", "it predicts %s, and column %s is a number", m.DescribeOutput(), l.Column)
 	case m.Outputs > 1 && o.Positive == "":
-		return nil, importError(o, "choose one by its position from 0, as in --positive 0", "it predicts %s", m.Says())
+		return nil, importError(o, "choose one by its position from 0, as in --positive 0", "it predicts %s", m.DescribeOutput())
 	}
-	score := expr.Score(o.File, o.Positive, o.Columns)
+	score := expr.ScoreExpression(o.File, o.Positive, o.Columns)
 	k, _ := strconv.Atoi(o.Positive)
 	c.outputs = []int{k}
 	if o.Scale == ScaleLog {
@@ -79,7 +79,7 @@ func (c *candidate) scores() ([]string, error) {
 const scaleRemedy = "specify their scale: --scale probability or --scale log-odds"
 
 // holdsProbabilities reports whether the file's numeric outputs are probabilities. Otherwise they are log-odds.
-func (c *candidate) holdsProbabilities() (bool, error) {
+func (c *pendingImport) holdsProbabilities() (bool, error) {
 	switch {
 	case c.o.Scale != "":
 		return c.o.Scale == ScaleProbability, nil
@@ -92,30 +92,30 @@ func (c *candidate) holdsProbabilities() (bool, error) {
 	return c.file.Scale == foreign.Probability, nil
 }
 
-// clamped returns an expression that limits a probability, so that its logarithm and log-odds are finite.
-func clamped(score string) string {
+// clampProbabilityExpr returns an expression that limits a probability, so that its logarithm and log-odds are finite.
+func clampProbabilityExpr(score string) string {
 	return fmt.Sprintf("(CASE WHEN %s < 6e-8 THEN 6e-8 WHEN %[1]s > 1 - 6e-8 THEN 1 - 6e-8 ELSE %[1]s END)", score)
 }
 
 // binaryScore returns an expression for the log-odds of the label's positive class.
-func (c *candidate) binaryScore() (string, error) {
+func (c *pendingImport) binaryScore() (string, error) {
 	m := c.file
 	k, err := c.positiveClass()
 	c.outputs = []int{k}
 	if err != nil || m.Predicts != foreign.Number {
-		return c.score(k), err
+		return c.scoreExpr(k), err
 	}
 	probabilities, err := c.holdsProbabilities()
-	score := c.score(min(k, m.Outputs-1))
+	score := c.scoreExpr(min(k, m.Outputs-1))
 	switch {
 	case probabilities:
-		score = "-LN(1 / " + clamped(score) + " - 1)"
+		score = "-LN(1 / " + clampProbabilityExpr(score) + " - 1)"
 	// The outputs are logits of a softmax. The margins of other classifiers are already log-odds.
 	case m.Outputs > 1 && m.Scale == foreign.Logits:
 		var others []string
 		for j := range m.Outputs {
 			if j != k {
-				others = append(others, c.score(j))
+				others = append(others, c.scoreExpr(j))
 			}
 		}
 		if len(others) == 1 {
@@ -131,7 +131,7 @@ func (c *candidate) binaryScore() (string, error) {
 }
 
 // positiveClass returns the index of the file's class that corresponds to the positive label.
-func (c *candidate) positiveClass() (int, error) {
+func (c *pendingImport) positiveClass() (int, error) {
 	o, l := c.o, &c.spec.Label
 	names, err := c.classNames(max(2, c.file.Outputs))
 	if err != nil {
@@ -174,11 +174,11 @@ func (c *candidate) positiveClass() (int, error) {
 
 // classScores returns one expression per class: the logarithm of its probability, or a network's logit. The softmax of
 // either gives the probabilities.
-func (c *candidate) classScores() (scores []string, err error) {
+func (c *pendingImport) classScores() (scores []string, err error) {
 	m, o, l := c.file, c.o, &c.spec.Label
 	switch {
 	case max(m.Outputs, 2) != len(l.Classes) || m.Predicts == foreign.Number && m.Outputs == 1:
-		return nil, importError(o, "import a model of these classes", "it predicts %s, and column %s has %d classes: %s", m.Says(), l.Column, len(l.Classes), strings.Join(l.Classes, ", "))
+		return nil, importError(o, "import a model of these classes", "it predicts %s, and column %s has %d classes: %s", m.DescribeOutput(), l.Column, len(l.Classes), strings.Join(l.Classes, ", "))
 	case o.Positive != "":
 		return nil, importError(o, "leave --positive out", "column %s has several classes, and no positive one", l.Column)
 	case m.OneVersusRest && !o.NoCheck:
@@ -204,11 +204,11 @@ func (c *candidate) classScores() (scores []string, err error) {
 	}
 	for _, class := range l.Classes {
 		k := classIndex(names, class)
-		score := c.score(k)
+		score := c.scoreExpr(k)
 		if m.Predicts != foreign.Number { // convert the log-odds to a log-probability
 			score = "-LN(1 + EXP(-" + score + "))"
 		} else if probabilities {
-			score = "LN(" + clamped(score) + ")"
+			score = "LN(" + clampProbabilityExpr(score) + ")"
 		}
 		scores, c.outputs = append(scores, score), append(c.outputs, k)
 	}

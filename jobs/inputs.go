@@ -11,7 +11,7 @@ import (
 
 // checkInputs returns the findings for one job, with the columns that the judge waits for. judging may be nil. listed is
 // set if the caller checks all jobs.
-func (svc *Service) checkInputs(ctx context.Context, a *tidemill.Assignment, judging *wire.Judging, listed bool) skew.Result {
+func (svc *Service) checkInputs(ctx context.Context, a *tidemill.Assignment, judging *wire.JudgeStatus, listed bool) skew.Result {
 	r := svc.inputs.Check(ctx, a, listed)
 	if judging == nil {
 		return r

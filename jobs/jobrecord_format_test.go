@@ -11,7 +11,7 @@ import (
 // A job has whole-number sums only if it started with them, regardless of which binary wrote its record last.
 func TestWholeSums(t *testing.T) {
 	sum, most := tidemill.MemorySpec{Sum: "amount"}, tidemill.MemorySpec{Max: "amount"}
-	mixed := jobrecord.Oldest{Rules: tidemill.RulesStart, Members: []string{"old"}}
+	mixed := jobrecord.OldestRelease{Rules: tidemill.RulesStart, Members: []string{"old"}}
 	for _, c := range []struct {
 		what                   string
 		program, format, rules int // format is 0 if the job has no snapshot
@@ -24,9 +24,9 @@ func TestWholeSums(t *testing.T) {
 		{"led by abc007f, which wrote no snapshot", jobrecord.Program, 4, tidemill.RulesStart, sum, true},
 		{"continued by abc007f", jobrecord.Program, 5, tidemill.RulesStart, sum, false},
 		{"continued by abc007f, then failed by fa0ba31", 0, 5, tidemill.RulesStart, sum, false},
-		{"submitted with rules: 1", jobrecord.Oldest{Rules: tidemill.RulesNow}.Program(), 0, tidemill.RulesStart, sum, false},
-		{"submitted beside fa0ba31", mixed.Program(), 0, tidemill.RulesStart, sum, true},
-		{"submitted beside fa0ba31, with a newer aggregate", mixed.Program(), 0, tidemill.RulesStart, most, false},
+		{"submitted with rules: 1", jobrecord.OldestRelease{Rules: tidemill.RulesNow}.StorageFormat(), 0, tidemill.RulesStart, sum, false},
+		{"submitted beside fa0ba31", mixed.StorageFormat(), 0, tidemill.RulesStart, sum, true},
+		{"submitted beside fa0ba31, with a newer aggregate", mixed.StorageFormat(), 0, tidemill.RulesStart, most, false},
 		{"a newer edition, rewritten by fa0ba31", 0, 0, tidemill.RulesTrees, sum, false},
 	} {
 		var m *snapshot.Manifest

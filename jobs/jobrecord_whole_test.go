@@ -49,7 +49,7 @@ func TestComplete(t *testing.T) {
 	} {
 		a := older
 		c.change(&a)
-		revived, err := jobrecord.Complete(t.Context(), records, b, &a)
+		revived, err := jobrecord.RestoreDroppedFields(t.Context(), records, b, &a)
 		must(t, err)
 		if revived != c.revived || c.revived && a.State != tidemill.JobRunning || reflect.DeepEqual(a.Spec, whole.Spec) != c.spec {
 			t.Errorf("%s: revived %v, %s with columns %v", c.what, revived, a.State, a.Spec.Columns)

@@ -78,7 +78,7 @@ type Config struct {
 type Service struct {
 	cfg     Config
 	log     *slog.Logger
-	uploads *upload.Desk
+	uploads *upload.Receiver
 	inputs  *skew.Monitor
 
 	submits sync.Mutex // held while a job is created or deleted
@@ -91,8 +91,8 @@ type Service struct {
 // New returns a Service. It starts no background work.
 func New(cfg Config) *Service {
 	svc := &Service{cfg: cfg, log: cfg.Logger}
-	svc.inputs = &skew.Monitor{Stream: cfg.Source, Reports: &skew.Reports{Sessions: cfg.Sessions}, Pipes: svc.listPipes, Logger: cfg.Logger}
-	uploads := upload.Config{Bucket: cfg.Bucket, Logger: cfg.Logger, Member: cfg.Member, Named: svc.graphs}
+	svc.inputs = &skew.Monitor{Stream: cfg.Source, Reports: &skew.ReportReader{Sessions: cfg.Sessions}, Pipes: svc.listPipes, Logger: cfg.Logger}
+	uploads := upload.Config{Bucket: cfg.Bucket, Logger: cfg.Logger, Member: cfg.Member, Named: svc.referencedChecksums}
 	if cfg.TryGraph != nil {
 		uploads.TryModel = func(ctx context.Context, file []byte) error { return cfg.TryGraph(ctx, nil, nil, file) }
 	}

@@ -37,11 +37,11 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 			job.Stream.Kafka, job.Rules = &own, j.host.Rules
 		}
 	}
-	k, notes, err := source.Complete(ctx, j.svc.cfg.Source, &job)
+	k, notes, err := source.CompleteSpec(ctx, j.svc.cfg.Source, &job)
 	if err != nil {
 		return openTopicError(j.doc, err)
 	}
-	if key := newerKafkaKey(k); key != "" && j.oldest.Lack(edition.KafkaKeys) {
+	if key := newerKafkaKey(k); key != "" && j.oldest.LacksCapability(edition.KafkaKeys) {
 		return j.unknownKey("stream.kafka." + key)
 	}
 	j.out.Notes = append(j.out.Notes, notes...)
@@ -52,7 +52,7 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 // markUnused marks the columns of a Kafka topic that the job turns out not to use.
 func (j *newJob) markUnused(context.Context) error {
 	s := j.doc.Spec
-	s.Stream.Kafka = used.Mark(s.Stream.Kafka, s)
+	s.Stream.Kafka = used.MarkColumns(s.Stream.Kafka, s)
 	return nil
 }
 

@@ -19,7 +19,7 @@ const defaultLanes = 8
 // time column by which the topic's partitions are merged into one log.
 func (j *newJob) setLanes(ctx context.Context) (err error) {
 	s, t := j.doc.Spec, &j.doc.Spec.Train
-	disorder, err := merged.Disorder(ctx, s, j.topic, j.info)
+	disorder, err := merged.TimeDisorderNote(ctx, s, j.topic, j.info)
 	if err != nil {
 		return err
 	}
@@ -37,24 +37,24 @@ func (j *newJob) setLanes(ctx context.Context) (err error) {
 		t.Lanes = min(j.info.Partitions, defaultLanes)
 	}
 	switch share := (t.Round + t.Lanes - 1) / t.Lanes; {
-	case share > t.Batch && j.doc.Says("train.batch"):
+	case share > t.Batch && j.doc.SetsKey("train.batch"):
 		return &tidemill.InputError{
-			Place:  j.doc.Place("train.round"),
+			Place:  j.doc.PositionOf("train.round"),
 			What:   fmt.Sprintf("train.round is %d, and %d lanes with a train.batch of %d hold only %d rows", t.Round, t.Lanes, t.Batch, t.Lanes*t.Batch),
 			Remedy: "raise train.lanes or train.batch, or leave train.batch out",
 		}
 	case share > t.Batch, share > 0 && t.Lanes == 1:
 		t.Batch = share
 	}
-	if round := int(order.RoundRows(t)); t.FirstBatch > max(round, t.Batch) && j.doc.Says("train.first_batch") {
+	if round := int(order.RoundRows(t)); t.FirstBatch > max(round, t.Batch) && j.doc.SetsKey("train.first_batch") {
 		return &tidemill.InputError{
-			Place:  j.doc.Place("train.first_batch"),
+			Place:  j.doc.PositionOf("train.first_batch"),
 			What:   fmt.Sprintf("train.first_batch must be 1 to train.round, which is %d, not %d", round, t.FirstBatch),
 			Remedy: "lower it, or raise train.round",
 		}
 	}
 	t.FirstBatch = min(t.FirstBatch, int(order.RoundRows(t)))
-	if !order.Merges(t, j.info.Partitions) {
+	if !order.NeedsMergedLog(t, j.info.Partitions) {
 		t.OrderBy = s.Time.Column // the order column is needed if partitions are added later
 		return nil
 	}
@@ -67,7 +67,7 @@ func (j *newJob) setLanes(ctx context.Context) (err error) {
 // setBacklog records the rows that are already in the topic when a job with a merged log starts.
 func (j *newJob) setBacklog() {
 	t := &j.doc.Spec.Train
-	if !order.Merges(t, j.info.Partitions) {
+	if !order.NeedsMergedLog(t, j.info.Partitions) {
 		return
 	}
 	t.Backlog = j.info.Next.Clone()

@@ -77,7 +77,7 @@ func (o *Offline) Import(ctx context.Context, i *Import, base *tidemill.Spec) (v
 		return v, nil, withFilePlace(err, i.File)
 	}
 	if base == nil {
-		if base, notes, err = o.svc.labelIn(ctx, i, o.topic); err != nil {
+		if base, notes, err = o.svc.inferLabelFromTopic(ctx, i, o.topic); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -111,7 +111,7 @@ func exportedFor(ctx context.Context, data []byte, i *Import, schema *arrow.Sche
 		return nil, err
 	}
 	defer f.Close()
-	v, err := snapshot.ReadVersionBeside(ctx, f.Store, f.VersionManifest, nil)
+	v, err := snapshot.ReadVersionInBackground(ctx, f.Store, f.VersionManifest, nil)
 	switch {
 	case err != nil:
 		return nil, err

@@ -60,8 +60,8 @@ const deletesPipe = "pipe"
 
 var errNoPipes = fmt.Errorf("this trainer runs no pipes: %w", tidemill.ErrNotFound)
 
-// pipe returns a pipe's status, or tidemill.ErrNotFound if there is no pipe of this name.
-func (svc *Service) pipe(ctx context.Context, name string) (wire.PipeStatus, error) {
+// pipeStatus returns a pipe's status, or tidemill.ErrNotFound if there is no pipe of this name.
+func (svc *Service) pipeStatus(ctx context.Context, name string) (wire.PipeStatus, error) {
 	if svc.cfg.Pipes == nil {
 		return wire.PipeStatus{}, errNoPipes
 	}
@@ -83,7 +83,7 @@ func (j *newJob) followEvents(ctx context.Context) error {
 	if !s.Remembers() {
 		return nil
 	}
-	steps, notes, err := j.svc.pipesOf(ctx, s, j.info.Schema)
+	steps, notes, err := j.svc.pipesForWindows(ctx, s, j.info.Schema)
 	if err != nil {
 		return withPlace(j.doc, "columns", err)
 	}
@@ -104,9 +104,9 @@ func (j *newJob) followEvents(ctx context.Context) error {
 	return err
 }
 
-// pipesOf returns the pipes that replicas apply for the windows of s, and notes for the user. If replicas cannot compute
+// pipesForWindows returns the pipes that replicas apply for the windows of s, and notes for the user. If replicas cannot compute
 // the windows, a job of a current edition is refused, and an earlier one gets a note.
-func (svc *Service) pipesOf(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema) (steps []tidemill.PipeStep, notes []string, err error) {
+func (svc *Service) pipesForWindows(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema) (steps []tidemill.PipeStep, notes []string, err error) {
 	pipes, err := svc.listPipes(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -174,10 +174,10 @@ func statusOfPipe(s *wire.PipeStatus) Status {
 }
 
 // withPipes adds the pipes to a list of job statuses, and sorts the list by name.
-func withPipes(jobs []Status, around surroundings) []Status {
+func withPipes(jobs []Status, around clusterFacts) []Status {
 	for i := range around.pipes {
 		st := statusOfPipe(&around.pipes[i])
-		st.Problems = problemsOf(&st, &facts{surroundings: around})
+		st.Problems = problemsOf(&st, &problemInputs{clusterFacts: around})
 		jobs = append(jobs, st)
 	}
 	slices.SortFunc(jobs, func(a, b Status) int { return strings.Compare(a.Job, b.Job) })
@@ -187,7 +187,7 @@ func withPipes(jobs []Status, around surroundings) []Status {
 // controlPipe sets the state of a pipe, for example to paused, and returns its new status. The result done is false if
 // there is no pipe of this name.
 func (svc *Service) controlPipe(ctx context.Context, name, state, reason string) (st Status, done bool, err error) {
-	if _, err := svc.pipe(ctx, name); errors.Is(err, tidemill.ErrNotFound) {
+	if _, err := svc.pipeStatus(ctx, name); errors.Is(err, tidemill.ErrNotFound) {
 		return st, false, nil
 	} else if err != nil {
 		return st, true, err
@@ -195,7 +195,7 @@ func (svc *Service) controlPipe(ctx context.Context, name, state, reason string)
 	if err := svc.cfg.Pipes.Set(ctx, name, state, reason); err != nil {
 		return st, true, err
 	}
-	now, err := svc.pipe(ctx, name)
+	now, err := svc.pipeStatus(ctx, name)
 	return statusOfPipe(&now), true, err
 }
 
@@ -206,7 +206,7 @@ func (svc *Service) stopOwnPipe(ctx context.Context, job string, dry bool) (stri
 	if err != nil {
 		return "", err
 	}
-	name := sql.RowsOf(job)
+	name := sql.LabelJoinName(job)
 	pipes, err := svc.listPipes(ctx)
 	at := slices.IndexFunc(pipes, func(p wire.PipeStatus) bool { return p.Name == name && p.Into == a.Spec.Stream.Topic && p.Labels != "" })
 	if at < 0 {
@@ -216,7 +216,7 @@ func (svc *Service) stopOwnPipe(ctx context.Context, job string, dry bool) (stri
 	if tidemill.JobOver(pipes[at].State) {
 		return fmt.Sprintf("its pipe %s has ended. To remove the pipe and its rows: %s", name, remove), nil
 	}
-	reader, err := svc.readerOf(ctx, &a, pipes)
+	reader, err := svc.describeTopicUser(ctx, &a, pipes)
 	switch {
 	case err != nil:
 		return "", err
@@ -228,8 +228,8 @@ func (svc *Service) stopOwnPipe(ctx context.Context, job string, dry bool) (stri
 	return fmt.Sprintf("its pipe %s is cancelled with it. To remove the pipe and its rows: %s", name, remove), err
 }
 
-// readerOf describes a job, pipe or model that still needs the topic of the ended job a. It returns "" if there is none.
-func (svc *Service) readerOf(ctx context.Context, a *tidemill.Assignment, pipes []wire.PipeStatus) (string, error) {
+// describeTopicUser describes a job, pipe or model that still needs the topic of the ended job a. It returns "" if there is none.
+func (svc *Service) describeTopicUser(ctx context.Context, a *tidemill.Assignment, pipes []wire.PipeStatus) (string, error) {
 	topic := a.Spec.Stream.Topic
 	for i := range pipes {
 		if p := &pipes[i]; !tidemill.JobOver(p.State) && (p.Topic == topic || p.Labels == topic) {

@@ -19,19 +19,19 @@ import (
 // behindAfter is how long a row may wait to be trained before the job counts as behind.
 const behindAfter = time.Minute
 
-// facts has the inputs of a job's list of problems that its Status lacks. The zero value means that none are known.
-type facts struct {
-	surroundings
+// problemInputs has the inputs of a job's list of problems that its Status lacks. The zero value means that none are known.
+type problemInputs struct {
+	clusterFacts
 	champion *tidemill.Champion
-	judging  wire.Judging
+	judging  wire.JudgeStatus
 	failures []string // the trainer's steps that keep failing
 	server   string   // describes the parameter server that does not answer
 	topic    error    // the error from reading the end of the job's topic
 	unjudged string   // describes a version that has waited long for the judge
 }
 
-// surroundings has the facts that all jobs share.
-type surroundings struct {
+// clusterFacts has the facts that all jobs share.
+type clusterFacts struct {
 	pipes    []wire.PipeStatus
 	pipesErr error
 	members  []wire.Lease
@@ -44,19 +44,19 @@ func (st *Status) ListProblems() []wire.Problem {
 	if len(st.Problems) > 0 {
 		return st.Problems
 	}
-	return problemsOf(st, &facts{})
+	return problemsOf(st, &problemInputs{})
 }
 
 // problemList collects the problems of one job or pipe.
 type problemList struct {
 	st *Status
-	*facts
+	*problemInputs
 	all []wire.Problem
 }
 
 // problemsOf returns the problems of a job or pipe, the most severe first.
-func problemsOf(st *Status, f *facts) []wire.Problem {
-	l := &problemList{st: st, facts: f}
+func problemsOf(st *Status, f *problemInputs) []wire.Problem {
+	l := &problemList{st: st, problemInputs: f}
 	l.ofState()
 	if !tidemill.JobOver(st.State) {
 		l.ofTraining()
@@ -78,8 +78,8 @@ func (l *problemList) add(severity, kind, title, what, remedy string) {
 	}
 }
 
-// after returns text after a prefix, or "" if text is empty.
-func after(prefix, text string) string {
+// prefixIfNotEmpty returns text after a prefix, or "" if text is empty.
+func prefixIfNotEmpty(prefix, text string) string {
 	if text == "" {
 		return ""
 	}
@@ -94,42 +94,42 @@ func (l *problemList) ofState() {
 	resume := "tidemill job " + st.Job + " resume"
 	switch st.State {
 	case tidemill.JobFailed:
-		l.add(wire.SeverityError, wire.ProblemFailed, "Failed", after(subject+" has failed: ", cmp.Or(st.Reason, "see its log")),
+		l.add(wire.SeverityError, wire.ProblemFailed, "Failed", prefixIfNotEmpty(subject+" has failed: ", cmp.Or(st.Reason, "see its log")),
 			"Remove the cause, then continue with: "+resume)
 	case tidemill.JobPaused:
 		remedy := "Continue with: " + resume
 		if st.Bad.Topic != "" {
 			remedy = "Inspect the bad rows with: tidemill topic " + st.Bad.Topic + " --head 10. Then continue with: " + resume
 		}
-		l.add(wire.SeverityWarning, wire.ProblemPaused, "Paused", after(subject+" is paused: ", cmp.Or(st.Reason, "a user paused it")), remedy)
+		l.add(wire.SeverityWarning, wire.ProblemPaused, "Paused", prefixIfNotEmpty(subject+" is paused: ", cmp.Or(st.Reason, "a user paused it")), remedy)
 	}
 	switch {
 	case st.Pipe == nil:
-		l.add(wire.SeverityError, wire.ProblemDamaged, "Damaged data", after("part of the job's data cannot be read: ", st.Trouble),
+		l.add(wire.SeverityError, wire.ProblemDamaged, "Damaged data", prefixIfNotEmpty("part of the job's data cannot be read: ", st.Trouble),
 			"To find the intact snapshots: tidemill inspect DATA-DIR --verify")
 	case st.State != tidemill.JobFailed && st.State != tidemill.JobPaused:
-		l.add(wire.SeverityError, wire.ProblemRetries, "Stalled", after("the pipe is stalled: ", st.Trouble), "The pipe keeps trying.")
+		l.add(wire.SeverityError, wire.ProblemRetries, "Stalled", prefixIfNotEmpty("the pipe is stalled: ", st.Trouble), "The pipe keeps trying.")
 	}
 	for _, what := range l.failures {
 		l.add(wire.SeverityError, wire.ProblemRetries, "Trainer fails", what, "The trainer keeps trying. Its log has the details.")
 	}
-	l.add(wire.SeverityWarning, wire.ProblemLetters, "Dead letters", after("bad rows cannot be written to the dead-letter topic: ", st.Bad.Trouble),
+	l.add(wire.SeverityWarning, wire.ProblemLetters, "Dead letters", prefixIfNotEmpty("bad rows cannot be written to the dead-letter topic: ", st.Bad.Trouble),
 		"The rows are kept until they can be written.")
 	if l.err != nil {
-		l.add(wire.SeverityWarning, wire.ProblemUnknown, "Status incomplete", after("the state of judges, pipes or nodes cannot be read: ", l.err.Error()),
+		l.add(wire.SeverityWarning, wire.ProblemUnknown, "Status incomplete", prefixIfNotEmpty("the state of judges, pipes or nodes cannot be read: ", l.err.Error()),
 			"Check the stream with: tidemill doctor")
 	}
 }
 
 func (l *problemList) ofTraining() {
 	st := l.st
-	l.add(wire.SeverityError, wire.ProblemWaits, "Waiting", after("the job waits for ", cmp.Or(st.Waits, l.server)),
+	l.add(wire.SeverityError, wire.ProblemWaits, "Waiting", prefixIfNotEmpty("the job waits for ", cmp.Or(st.Waits, l.server)),
 		"Start such a node, or check its log for errors. To list the nodes: tidemill nodes")
 	for _, b := range st.Blocked {
 		l.add(wire.SeverityWarning, wire.ProblemBlocked, "Network", b.String(), "")
 	}
 	if l.topic != nil {
-		l.add(wire.SeverityError, wire.ProblemTopic, "Topic unreadable", after("topic "+st.Topic+" cannot be read: ", l.topic.Error()),
+		l.add(wire.SeverityError, wire.ProblemTopic, "Topic unreadable", prefixIfNotEmpty("topic "+st.Topic+" cannot be read: ", l.topic.Error()),
 			"Check the node or the brokers that hold it.")
 	}
 	for _, p := range stoppedPipes(st.Topic, l.pipes) {
@@ -138,7 +138,7 @@ func (l *problemList) ofTraining() {
 			state = "stalled"
 		}
 		l.add(wire.SeverityWarning, wire.ProblemPipe, "Pipe stopped",
-			fmt.Sprintf("no rows arrive from pipe %s, whose state is %s%s", p.Name, state, after(": ", cmp.Or(p.Reason, p.Trouble))), "See: tidemill job "+p.Name)
+			fmt.Sprintf("no rows arrive from pipe %s, whose state is %s%s", p.Name, state, prefixIfNotEmpty(": ", cmp.Or(p.Reason, p.Trouble))), "See: tidemill job "+p.Name)
 	}
 	var rows int64
 	var seconds float64
@@ -176,11 +176,11 @@ func stoppedPipes(topic string, pipes []wire.PipeStatus) (stopped []*wire.PipeSt
 }
 
 func (l *problemList) ofJudge() {
-	l.add(wire.SeverityError, wire.ProblemJudge, "Not judged", cmp.Or(after("versions cannot be judged: ", l.judging.Trouble), l.unjudged),
+	l.add(wire.SeverityError, wire.ProblemJudge, "Not judged", cmp.Or(prefixIfNotEmpty("versions cannot be judged: ", l.judging.Trouble), l.unjudged),
 		"The serving version stays. The log of the leading trainer has the details.")
 	l.add(wire.SeverityNotice, wire.ProblemSkips, "Judge behind", l.judging.Behind, "Raise gate.every, or give the trainer more cores.")
 	for _, m := range l.members {
-		l.add(wire.SeverityError, wire.ProblemReplica, "Load failed", after("replica "+m.ID+" cannot load the serving version: ", m.Unloaded[l.st.Model]),
+		l.add(wire.SeverityError, wire.ProblemReplica, "Load failed", prefixIfNotEmpty("replica "+m.ID+" cannot load the serving version: ", m.Unloaded[l.st.Model]),
 			"Its previous version keeps serving. If the files are damaged: tidemill rollback "+l.st.Model)
 	}
 }
@@ -205,7 +205,7 @@ func (l *problemList) ofChampion() {
 			"Add more rows, or serve a version anyway: tidemill promote "+st.Model+"@N")
 	case !trains, j.Stuck:
 	case c == nil:
-		l.add(wire.SeverityNotice, wire.ProblemUnserved, "Not serving yet", after("no version serves yet: ", cmp.Or(j.Lacks, j.Waits[j.Last])), versions)
+		l.add(wire.SeverityNotice, wire.ProblemUnserved, "Not serving yet", prefixIfNotEmpty("no version serves yet: ", cmp.Or(j.Lacks, j.Waits[j.Last])), versions)
 	case pinned:
 		l.add(wire.SeverityNotice, wire.ProblemPinned, "Chosen by hand", fmt.Sprintf("version %d serves because %s chose it: %s", c.Version, c.By, c.Why),
 			"To let the newest version serve: "+newest)

@@ -16,7 +16,7 @@ import (
 // resumeFailed lets a failed job continue from its last snapshot, in the same lineage. If the cause is still there, the job fails again.
 func (svc *Service) resumeFailed(ctx context.Context, job string, budget tidemill.BadBudget) (Status, error) {
 	svc.awaitCleanup(ctx, job)
-	if err := svc.reopen(ctx, job, budget); err != nil {
+	if err := svc.resubmitFailed(ctx, job, budget); err != nil {
 		return Status{}, err
 	}
 	err := svc.waitUntil(ctx, func() (bool, error) {
@@ -32,16 +32,16 @@ func (svc *Service) resumeFailed(ctx context.Context, job string, budget tidemil
 	return svc.Status(ctx, job)
 }
 
-// reopen puts the record of a failed job back into state submitted. Workers and parameter servers ignore that state, so they do not act on
+// resubmitFailed puts the record of a failed job back into state submitted. Workers and parameter servers ignore that state, so they do not act on
 // the old owners and generation before the trainer has rewound the job.
-func (svc *Service) reopen(ctx context.Context, job string, budget tidemill.BadBudget) error {
+func (svc *Service) resubmitFailed(ctx context.Context, job string, budget tidemill.BadBudget) error {
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
 	e, err := svc.cfg.Records.Get(ctx, wire.JobPrefix+job)
 	if err != nil {
 		return err
 	}
-	if err := jobrecord.Unknown(e.Value); err != nil {
+	if err := jobrecord.CheckKnownFields(e.Value); err != nil {
 		return tidemill.Invalid("the leading trainer's release does not support job %q: %v", "upgrade all nodes with role trainer", job, err)
 	}
 	var a tidemill.Assignment
@@ -108,11 +108,11 @@ func (svc *Service) mayCompeteAgain(ctx context.Context, a *tidemill.Assignment)
 // holdAgain keeps the stream from dropping the rows after a failed job's last snapshot. It returns an error if they are
 // already gone.
 func (svc *Service) holdAgain(ctx context.Context, a *tidemill.Assignment) error {
-	chain, err := snapshot.Snapshots(svc.cfg.Bucket, a.Job)
+	chain, err := snapshot.ManifestChain(svc.cfg.Bucket, a.Job)
 	if err != nil {
 		return err
 	}
-	_, last, err := snapshot.Latest(ctx, chain)
+	_, last, err := snapshot.LatestRecordNumber(ctx, chain)
 	if err != nil {
 		return err
 	}

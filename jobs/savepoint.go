@@ -93,12 +93,12 @@ func (svc *Service) createSavepoint(ctx context.Context, a tidemill.Assignment, 
 }
 
 func (svc *Service) savepointOfNewest(ctx context.Context, a tidemill.Assignment, label, by, why string) (snapshot.Savepoint, error) {
-	chain, err := snapshot.Snapshots(svc.cfg.Bucket, a.Job)
+	chain, err := snapshot.ManifestChain(svc.cfg.Bucket, a.Job)
 	if err != nil {
 		return snapshot.Savepoint{}, err
 	}
 	for tries := 0; ; tries++ {
-		_, m, err := snapshot.Latest(ctx, chain)
+		_, m, err := snapshot.LatestRecordNumber(ctx, chain)
 		if err != nil {
 			return snapshot.Savepoint{}, err
 		}
@@ -123,7 +123,7 @@ func (svc *Service) savepointOfNewest(ctx context.Context, a tidemill.Assignment
 		if err != nil {
 			return s, err
 		}
-		_, now, err := snapshot.Latest(ctx, chain)
+		_, now, err := snapshot.LatestRecordNumber(ctx, chain)
 		if err == nil && now.Number != m.Number && tries < 10 {
 			// A garbage collector that has not seen the savepoint may be deleting the snapshot's files.
 			err = snapshot.DeleteSavepoint(ctx, svc.cfg.Bucket, a.Job, name)

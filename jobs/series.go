@@ -17,7 +17,7 @@ const seriesRows, wideSeriesRows = 50_000, 200_000
 // findSeries completes s.Series from the topic's rows, for a job whose features have been inferred. If the job has no
 // label delay, it only notes that one would make it a forecast.
 func (j *newJob) findSeries(ctx context.Context, s *tidemill.Spec) error {
-	if !autospec.MayForecast(s) || j.info.Partitions > 1 && !merged.InTimeOrder(s) && !j.doc.Says("series") {
+	if !autospec.MayForecast(s) || j.info.Partitions > 1 && !merged.InTimeOrder(s) && !j.doc.SetsKey("series") {
 		return nil
 	}
 	if s.Label.Delay.Time <= 0 || s.Time.Column == "" {
@@ -32,7 +32,7 @@ func (j *newJob) findSeries(ctx context.Context, s *tidemill.Spec) error {
 		return err
 	}
 	found, note, err := sample.Find()
-	if err == nil && found.On() && s.Series.By == nil && sample.Grouped() {
+	if err == nil && found.On() && s.Series.By == nil && sample.IsGroupedBySeries() {
 		found, note, err = j.widenKey(ctx, s, sample, found)
 	}
 	if err != nil {
@@ -67,7 +67,7 @@ func (j *newJob) widenKey(ctx context.Context, s *tidemill.Spec, first *autospec
 	if err != nil {
 		return found, "", err
 	}
-	more := first.Constant(later)
+	more := first.ConstantColumns(later)
 	if len(more) == 0 {
 		return first.Find()
 	}
@@ -81,7 +81,7 @@ func (j *newJob) widenKey(ctx context.Context, s *tidemill.Spec, first *autospec
 
 // suggestForecast adds a note if a job that states no label delay has regular series.
 func (j *newJob) suggestForecast(ctx context.Context, s *tidemill.Spec) (err error) {
-	if j.knowsDelay() || j.doc.Says("series") || !hasTime(s) {
+	if j.knowsDelay() || j.doc.SetsKey("series") || !hasTime(s) {
 		return nil
 	}
 	timed := *s

@@ -53,7 +53,7 @@ type Status struct {
 	// the gate has scored rows, and with gate.mode off.
 	Served *tidemill.ServedLoss `json:"served,omitempty"`
 	// Alerts takes the place of Served in a job without a label. Progress and Recent then have the rate of alerts as their loss.
-	Alerts *progress.Alerts `json:"alerts,omitempty"`
+	Alerts *progress.AlertSummary `json:"alerts,omitempty"`
 	// Live compares the serving version with the constant baseline on the newest rows. It is set while the gate
 	// monitors that version.
 	Live *gate.Reign `json:"live,omitempty"`
@@ -95,11 +95,11 @@ type Status struct {
 	// Windows compares the windowed aggregates of training with those of requests. It is nil until there are enough rows.
 	Windows *wire.WindowCheck `json:"windows,omitempty"`
 	// Blocked lists the nodes that cannot reach each other, and therefore do not share the job's work.
-	Blocked []wire.Blocked `json:"blocked,omitempty"`
+	Blocked []wire.BlockedConnection `json:"blocked,omitempty"`
 	// Waits describes why the job cannot proceed: a role has no node, or a response is several seconds overdue.
 	Waits string `json:"waits,omitempty"`
 	// Bounds describes what limits the rate of a running job.
-	Bounds []wire.Bound `json:"bounds,omitempty"`
+	Bounds []wire.Bottleneck `json:"bounds,omitempty"`
 	// Problems lists what keeps the job from training, or its model from being judged or updated, the most severe first.
 	// It covers the fields Trouble, Notices, Blocked and Waits.
 	Problems []wire.Problem `json:"problems,omitempty"`
@@ -133,8 +133,8 @@ func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	judges, err := jobrecord.Judges(ctx, svc.cfg.Sessions)
-	around := svc.surroundings(ctx, err)
+	judges, err := jobrecord.JudgeStates(ctx, svc.cfg.Sessions)
+	around := svc.readClusterFacts(ctx, err)
 	if around.pipesErr != nil { // the list would lack the pipes
 		return nil, around.pipesErr
 	}
@@ -146,7 +146,7 @@ func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 	for i := range records {
 		all.Go(func() error {
 			var st Status
-			a, err := svc.decode(&records[i])
+			a, err := svc.cachedRecord(&records[i])
 			if err == nil {
 				st, err = svc.statusOf(ctx, &a, judges[a.Spec.Model], around, true)
 			}
@@ -165,8 +165,8 @@ func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 	return withPipes(list, around), nil
 }
 
-// decode returns a stored record, from the leader's memory if it is there.
-func (svc *Service) decode(s *jobrecord.Stored) (tidemill.Assignment, error) {
+// cachedRecord returns a stored record, from the leader's memory if it is there.
+func (svc *Service) cachedRecord(s *jobrecord.RawRecord) (tidemill.Assignment, error) {
 	if a, ok := svc.cfg.Leader.Wrote(s.Job(), s.Revision()); ok {
 		return a, nil
 	}
@@ -177,23 +177,23 @@ func (svc *Service) decode(s *jobrecord.Stored) (tidemill.Assignment, error) {
 func (svc *Service) Status(ctx context.Context, job string) (Status, error) {
 	a, err := svc.record(ctx, job)
 	if errors.Is(err, tidemill.ErrNotFound) {
-		if p, perr := svc.pipe(ctx, job); !errors.Is(perr, tidemill.ErrNotFound) {
+		if p, perr := svc.pipeStatus(ctx, job); !errors.Is(perr, tidemill.ErrNotFound) {
 			st := statusOfPipe(&p)
-			st.Problems = problemsOf(&st, &facts{surroundings: svc.surroundings(ctx, nil)})
+			st.Problems = problemsOf(&st, &problemInputs{clusterFacts: svc.readClusterFacts(ctx, nil)})
 			return st, perr
 		}
 	}
 	if err != nil {
 		return Status{}, err
 	}
-	judging, err := jobrecord.Judging(ctx, svc.cfg.Sessions, a.Spec.Model)
-	return svc.statusOf(ctx, &a, judging, svc.surroundings(ctx, err), false)
+	judging, err := jobrecord.JudgeState(ctx, svc.cfg.Sessions, a.Spec.Model)
+	return svc.statusOf(ctx, &a, judging, svc.readClusterFacts(ctx, err), false)
 }
 
-// surroundings reads the facts that all jobs share. judges is the error from reading the judges' leases, if any.
-func (svc *Service) surroundings(ctx context.Context, judges error) surroundings {
+// readClusterFacts reads the facts that all jobs share. judges is the error from reading the judges' leases, if any.
+func (svc *Service) readClusterFacts(ctx context.Context, judges error) clusterFacts {
 	pipes, err := svc.listPipes(ctx)
-	s := surroundings{pipes: pipes, pipesErr: err, err: cmp.Or(judges, err)}
+	s := clusterFacts{pipes: pipes, pipesErr: err, err: cmp.Or(judges, err)}
 	if svc.cfg.Sessions == nil {
 		return s
 	}
@@ -209,12 +209,12 @@ func (svc *Service) surroundings(ctx context.Context, judges error) surroundings
 // statusOf builds the status of the job with record a. judging is the state that the model's judge reports, or nil.
 // With quick, it trusts the leader and the judge about which records are the newest, and does not search the store for
 // gaps.
-func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judging *wire.Judging, around surroundings, quick bool) (Status, error) {
-	job, f := a.Job, &facts{surroundings: around}
+func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judging *wire.JudgeStatus, around clusterFacts, quick bool) (Status, error) {
+	job, f := a.Job, &problemInputs{clusterFacts: around}
 	st := Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: a.State, Reason: a.Reason, Generation: a.Generation,
 		Shards: map[string]int{}, Origins: a.Origins, Choice: a.Spec.Choice, Rules: new(a.Spec.Rules),
-		Regression: progress.KindOf(&a.Spec) == tidemill.Regression,
+		Regression: progress.LabelKind(&a.Spec) == tidemill.Regression,
 	}
 	st.Judging = tidemill.JobOver(a.State) && svc.Busy(a.Job)
 	live, unknown := svc.cfg.Leader.Live(a.Job)
@@ -223,11 +223,11 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		st.Problems = st.ListProblems()
 		return st, nil
 	}
-	st.Partitions, st.Lanes = owners(a)
+	st.Partitions, st.Lanes = partitionAndLaneStatus(a)
 	for _, o := range a.Shards {
 		st.Shards[o.Member]++
 	}
-	chain, err := snapshot.Snapshots(svc.cfg.Bucket, job)
+	chain, err := snapshot.ManifestChain(svc.cfg.Bucket, job)
 	if err != nil {
 		return st, err
 	}
@@ -266,9 +266,9 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	}
 	f.champion = c
 	if !tidemill.JobOver(a.State) || st.Judging {
-		f.unjudged = svc.unjudged(ctx, a, c, f.judging.Seen)
+		f.unjudged = svc.describeOverdueVersion(ctx, a, c, f.judging.Seen)
 	}
-	if st.Served, err = registry.Served(ctx, svc.cfg.Bucket, a.Spec.Model, c, st.Served); err != nil {
+	if st.Served, err = registry.ReadServingLoss(ctx, svc.cfg.Bucket, a.Spec.Model, c, st.Served); err != nil {
 		return st, err
 	}
 	if st.Served != nil { // earlier releases did not store this field
@@ -280,7 +280,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		}
 	}
 	svc.badStatus(ctx, &st, a, live)
-	st.Gradients = svc.gradients(ctx, a)
+	st.Gradients = svc.describeGradientDevice(ctx, a)
 	if live != nil {
 		st.Notices, st.Lag, st.Waits, st.Blocked = live.Notices, live.Lag, live.Waits, live.Blocked
 		f.failures = live.Failures
@@ -298,7 +298,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 			m, err = snapshot.ReadManifest(ctx, chain, newest.Number)
 		}
 		if err == nil {
-			st.Validation, err = validation(ctx, svc.cfg.Bucket, m)
+			st.Validation, err = readValidation(ctx, svc.cfg.Bucket, m)
 		}
 		if err := st.recordDamage(err); err != nil {
 			return st, err
@@ -307,7 +307,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	if st.Validation != nil {
 		st.Progress = st.Validation.Total()
 		st.Recent = st.Validation.Recent(progress.RecentExamples)
-		if why := progress.Ailing(&a.Spec, st.Recent, st.Bad.Counts); why != "" {
+		if why := progress.ModelWarning(&a.Spec, st.Recent, st.Bad.Counts); why != "" {
 			st.Notices = append(slices.Clone(st.Notices), wire.Notice{Kind: wire.NoticeLoss, What: why})
 		}
 	}
@@ -323,9 +323,9 @@ const serverTimeout = 3 * time.Second
 
 // addTraining adds the counts of a job's parameter servers and its backlog to st, and reports whether the servers have
 // answered. If not, the backlog is counted from the last snapshot.
-func (svc *Service) addTraining(ctx context.Context, st *Status, a *tidemill.Assignment, f *facts) bool {
+func (svc *Service) addTraining(ctx context.Context, st *Status, a *tidemill.Assignment, f *problemInputs) bool {
 	behind := func(cut tidemill.Cut) {
-		st.Behind = source.Behind(ctx, a, cut, func(ctx context.Context, topic string) (info source.Info, err error) {
+		st.Behind = source.TrainingBacklog(ctx, a, cut, func(ctx context.Context, topic string) (info source.Info, err error) {
 			info, f.topic = source.InfoOf(ctx, svc.cfg.Source, a, topic)
 			return info, f.topic
 		})
@@ -341,7 +341,7 @@ func (svc *Service) addTraining(ctx context.Context, st *Status, a *tidemill.Ass
 	if cut := now.Trained(a, &s); cut != nil {
 		behind(cut)
 	}
-	st.Examples, st.Bounds = s.Examples, bound.Of(a, now, s.Cut, st.Behind)
+	st.Examples, st.Bounds = s.Examples, bound.RateLimitsOf(a, now, s.Cut, st.Behind)
 	st.BadRows, st.Bad.Counts = 0, s.BadCounts
 	for cause, n := range s.BadCounts {
 		if !tidemill.PassedOver(cause) {
@@ -355,7 +355,7 @@ func (svc *Service) addTraining(ctx context.Context, st *Status, a *tidemill.Ass
 }
 
 // askHome returns the status of the server that holds a job's home shard, and whether it has the job's current state.
-func (svc *Service) askHome(ctx context.Context, a *tidemill.Assignment, f *facts) (s wire.Status, ok bool) {
+func (svc *Service) askHome(ctx context.Context, a *tidemill.Assignment, f *problemInputs) (s wire.Status, ok bool) {
 	if len(a.Shards) == 0 {
 		return s, false
 	}
@@ -372,12 +372,12 @@ func (svc *Service) askHome(ctx context.Context, a *tidemill.Assignment, f *fact
 	return s, err == nil && s.Ready && s.Generation == a.Generation
 }
 
-// owners returns Status.Partitions and Status.Lanes.
-func owners(a *tidemill.Assignment) (partitions, lanes []string) {
+// partitionAndLaneStatus returns Status.Partitions and Status.Lanes.
+func partitionAndLaneStatus(a *tidemill.Assignment) (partitions, lanes []string) {
 	for _, o := range a.Partitions {
 		partitions = append(partitions, o.Member)
 	}
-	parts := order.PartsOf(a)
+	parts := order.NewPartMap(a)
 	if parts.Lanes == 0 || len(partitions) < parts.Lanes+len(parts.Others) {
 		return partitions, nil
 	}
@@ -399,17 +399,17 @@ func newestSnapshot(ctx context.Context, chain *snapshot.Chain, lineage string, 
 		if record, err := chain.Read(ctx, known.Number); err == nil && snapshot.CheckSeal(record) == nil {
 			return known, nil, nil
 		}
-		chain.Saw(known.Number) // so that snapshot.Latest reports the manifest if it is missing
+		chain.MarkSeen(known.Number) // so that snapshot.LatestRecordNumber reports the manifest if it is missing
 	}
 	// a different lineage belongs to an earlier job of this name
-	if _, m, err = snapshot.Latest(ctx, chain); m == nil || m.Lineage != lineage {
+	if _, m, err = snapshot.LatestRecordNumber(ctx, chain); m == nil || m.Lineage != lineage {
 		return nil, nil, err
 	}
 	return wire.Summarize(m), m, nil
 }
 
-// validation reads the progressive validation that a snapshot holds.
-func validation(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (*progress.State, error) {
+// readValidation reads the progressive validation that a snapshot holds.
+func readValidation(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (*progress.State, error) {
 	v := m.Spec.Shards
 	sink := &auxSink{}
 	home := tidemill.HomeShard(v)

@@ -15,7 +15,7 @@ import (
 // gateSummary returns sentences for Status.Gate: whether the champion is unproven, why the newest version is undecided,
 // and the action that the user can take. s is the judge's reported state, or nil. trains is true if the job has not
 // ended.
-func (svc *Service) gateSummary(ctx context.Context, model string, serves *tidemill.Champion, s *wire.Judging, trains bool) []string {
+func (svc *Service) gateSummary(ctx context.Context, model string, serves *tidemill.Champion, s *wire.JudgeStatus, trains bool) []string {
 	var out []string
 	switch {
 	case serves == nil:
@@ -87,9 +87,9 @@ func baselineSentence(serves *tidemill.Champion, trains bool) string {
 // judgedWithin is how long a version may wait for the judge before that is a problem.
 const judgedWithin = 30 * time.Second
 
-// unjudged describes the job's oldest version that the judge has not taken up in time, or returns "". seen is the newest
+// describeOverdueVersion describes the job's oldest version that the judge has not taken up in time, or returns "". seen is the newest
 // version that the judge has reported.
-func (svc *Service) unjudged(ctx context.Context, a *tidemill.Assignment, serves *tidemill.Champion, seen int64) string {
+func (svc *Service) describeOverdueVersion(ctx context.Context, a *tidemill.Assignment, serves *tidemill.Champion, seen int64) string {
 	if serves != nil {
 		seen = max(seen, serves.Version)
 	}

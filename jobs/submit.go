@@ -46,7 +46,7 @@ func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, r
 	svc.awaitCleanup(ctx, doc.Spec.Model)
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
-	j := &newJob{svc: svc, doc: doc, from: from, rivalOf: rivalOf, out: SubmitStatus{Notes: doc.Outdated()}}
+	j := &newJob{svc: svc, doc: doc, from: from, rivalOf: rivalOf, out: SubmitStatus{Notes: doc.ObsoleteKeyNotes()}}
 	defer j.close()
 	if err := j.validate(ctx); err != nil {
 		return j.out, err
@@ -78,8 +78,8 @@ func runSteps(ctx context.Context, steps ...func(context.Context) error) error {
 // completeWithin is the time limit for the writes that complete or undo a command.
 const completeWithin = 30 * time.Second
 
-// completing returns a context for the writes that complete or undo a command. Cancelling the command does not interrupt them.
-func completing(ctx context.Context) (context.Context, context.CancelFunc) {
+// completionContext returns a context for the writes that complete or undo a command. Cancelling the command does not interrupt them.
+func completionContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), completeWithin)
 }
 
@@ -103,7 +103,7 @@ func (j *newJob) validate(ctx context.Context) error {
 		j.measureVectors,
 		j.checkRules,
 		j.limitClasses,
-		j.check,
+		j.compileSpec,
 		j.checkRival,
 		j.fitClasses,
 		j.setLanes,
@@ -129,7 +129,7 @@ func (j *newJob) start(ctx context.Context) error {
 	if err == nil && j.plan == nil { // once a warm start has committed its first snapshot, create the job even after a cancellation
 		err = ctx.Err()
 	}
-	ctx, stop := completing(ctx)
+	ctx, stop := completionContext(ctx)
 	defer stop()
 	if err == nil {
 		err = runSteps(ctx, j.create, j.keepFiles)
@@ -164,8 +164,8 @@ type newJob struct {
 	host      *tidemill.Spec // spec of the model that the job competes with
 	hostLabel bool           // whether the job copies its label settings from the model that it competes with
 
-	oldest jobrecord.Oldest // the members that support the oldest edition of the rules
-	join   labelDelay       // label delay of the job's own pipe, which has not been created yet
+	oldest jobrecord.OldestRelease // the members that support the oldest edition of the rules
+	join   labelDelay              // label delay of the job's own pipe, which has not been created yet
 
 	topic source.Topic // the job's topic; openTopic opens it unless it is already set
 	info  source.Info
@@ -199,15 +199,15 @@ func (j *newJob) openTopic(ctx context.Context) (err error) {
 
 func (j *newJob) readOrigin(ctx context.Context) (err error) {
 	if j.from.Name != "" {
-		j.origin, j.label, err = j.svc.origin(ctx, j.from.Name, j.doc.Spec.Model)
+		j.origin, j.label, err = j.svc.warmStartManifest(ctx, j.from.Name, j.doc.Spec.Model)
 	}
 	return err
 }
 
-// check compiles the spec, including its graph and model files, against the topic's schema.
-func (j *newJob) check(ctx context.Context) (err error) {
+// compileSpec compiles the spec, including its graph and model files, against the topic's schema.
+func (j *newJob) compileSpec(ctx context.Context) (err error) {
 	doc, schema := j.doc, j.info.Schema
-	j.out.Notes = append(j.out.Notes, doc.Moments(schema)...)
+	j.out.Notes = append(j.out.Notes, doc.AddWeekdayParts(schema)...)
 	if err := doc.Check(schema); err != nil {
 		return err
 	}
@@ -220,16 +220,16 @@ func (j *newJob) check(ctx context.Context) (err error) {
 	if err := j.svc.tryGraph(ctx, doc, schema, j.graph); err != nil {
 		return err
 	}
-	m, err := model.CompileIn(ctx, j.svc.cfg.Bucket, doc.Spec, schema, engine.Options{})
+	m, err := model.CompileFromStore(ctx, j.svc.cfg.Bucket, doc.Spec, schema, engine.Options{})
 	if err != nil {
 		return err
 	}
 	j.shape = m.Plan.Shape()
 	if err := deadletter.CheckColumns(schema); err != nil {
-		return &tidemill.InputError{Place: doc.Place("stream.topic"), What: err.Error()}
+		return &tidemill.InputError{Place: doc.PositionOf("stream.topic"), What: err.Error()}
 	}
 	if n := len(doc.Spec.Model); n > deadletter.MaxJobLength {
-		return &tidemill.InputError{Place: doc.Place("model"), What: fmt.Sprintf("the name has %d bytes", n),
+		return &tidemill.InputError{Place: doc.PositionOf("model"), What: fmt.Sprintf("the name has %d bytes", n),
 			Remedy: fmt.Sprintf("use up to %d, so that its dead-letter topic can be named", deadletter.MaxJobLength)}
 	}
 	return nil
@@ -296,15 +296,15 @@ func (j *newJob) setPace(context.Context) error {
 	case j.plan == nil:
 	case j.continuesStream() && j.origin.Spec.Train.FirstBatch > 0:
 		s.Train.Begun = startOffsets(j.origin)
-	case !j.doc.Says("train.first_batch"):
+	case !j.doc.SetsKey("train.first_batch"):
 		s.Train.FirstBatch = 0 // a warm-started model needs no small first batches, because it has already had them
 	}
-	if s.Architecture.Kind == tidemill.Auto && s.HasLabel() && !j.doc.Says("train.batch") && !merged.InTimeOrder(s) {
+	if s.Architecture.Kind == tidemill.Auto && s.HasLabel() && !j.doc.SetsKey("train.batch") && !merged.InTimeOrder(s) {
 		spec.ShareBatch(&s.Train, len(j.info.Next))
 	}
 	j.setBacklog()
-	if s.Train.End != nil && !j.doc.Says("train.snapshot") {
-		if n := tenthOf(s, s.Train.End.Rows()-tidemill.Cut(s.Stream.Offsets).Rows()); n > 0 {
+	if s.Train.End != nil && !j.doc.SetsKey("train.snapshot") {
+		if n := shortJobSnapshotRows(s, s.Train.End.Rows()-tidemill.Cut(s.Stream.Offsets).Rows()); n > 0 {
 			s.Train.Snapshot.Time, s.Train.Snapshot.Rows = 0, n
 		}
 	}
@@ -321,11 +321,11 @@ func (j *newJob) writeRecord(ctx context.Context) error {
 	_, _ = rand.Read(lineage[:])
 	j.a = tidemill.Assignment{
 		Job: s.Model, Spec: *s, Schema: schema, Cut: tidemill.Cut(s.Stream.Offsets).Clone(),
-		Identity: j.info.Identity, Lineage: hex.EncodeToString(lineage[:]), Proof: proofAt(s, j.info.Next), RivalOf: j.rivalOf,
-		Program: j.oldest.Program(),
+		Identity: j.info.Identity, Lineage: hex.EncodeToString(lineage[:]), Proof: evaluationCutPosition(s, j.info.Next), RivalOf: j.rivalOf,
+		Program: j.oldest.StorageFormat(),
 	}
 	if s.Gate.Lined() {
-		j.a.Proofs = tenths(s, j.info.Next)
+		j.a.Proofs = evaluationCutsByTenths(s, j.info.Next)
 		j.a.Proof = j.a.Proofs[max(0, len(j.a.Proofs)-3)]
 		j.a.Proofs, err = j.cutsForDelay(ctx, j.a.Proofs)
 	}
@@ -341,16 +341,16 @@ func (j *newJob) seedSnapshot(ctx context.Context) error {
 		return nil
 	}
 	if j.continuesStream() {
-		if err := j.svc.inherit(ctx, &j.a, j.origin, j.info.Next); err != nil {
+		if err := j.svc.inheritExtraTopics(ctx, &j.a, j.origin, j.info.Next); err != nil {
 			return err
 		}
 	}
-	notes, err := j.backfill(ctx)
+	notes, err := j.backfillMissingWindows(ctx)
 	if err != nil {
 		return err
 	}
 	j.out.Notes = append(j.out.Notes, notes...)
-	first, err := j.svc.seed(ctx, &j.a, j.origin, j.label, j.plan)
+	first, err := j.svc.writeFirstSnapshot(ctx, &j.a, j.origin, j.label, j.plan)
 	if err == nil {
 		j.out.From = first.Ancestor
 	}
@@ -435,7 +435,7 @@ func (svc *Service) awaitCleanup(ctx context.Context, job string) {
 
 // checkNameFree returns nil if a job of this name can be created, that is, if the name is unused or its job has ended.
 func (svc *Service) checkNameFree(ctx context.Context, job string) error {
-	if p, err := svc.pipe(ctx, job); err == nil {
+	if p, err := svc.pipeStatus(ctx, job); err == nil {
 		return fmt.Errorf("there is a pipe %s, which is %s; choose another model name: %w", job, p.State, tidemill.ErrExists)
 	}
 	a, err := jobrecord.Read(ctx, svc.cfg.Records, job)
@@ -457,11 +457,11 @@ func errNameTaken(job, state string) error {
 
 // openTopicError adds the location in the spec, and a remedy, to an error from opening the job's topic.
 func openTopicError(doc *spec.Document, err error) error {
-	place, remedy := doc.Place("stream.topic"), ""
+	place, remedy := doc.PositionOf("stream.topic"), ""
 	if errors.Is(err, tidemill.ErrNotFound) {
 		remedy = "produce rows into the topic first"
 	} else if doc.Spec.Stream.Kafka != nil {
-		place = doc.Place("stream.kafka")
+		place = doc.PositionOf("stream.kafka")
 	}
 	return &tidemill.InputError{Place: place, What: err.Error(), Remedy: remedy}
 }
@@ -470,7 +470,7 @@ func openTopicError(doc *spec.Document, err error) error {
 func engineError(doc *spec.Document, err error) error {
 	var in *tidemill.InputError
 	if errors.As(err, &in) {
-		return &tidemill.InputError{Place: doc.Place("engine"), What: in.What, Remedy: in.Remedy}
+		return &tidemill.InputError{Place: doc.PositionOf("engine"), What: in.What, Remedy: in.Remedy}
 	}
 	return err
 }

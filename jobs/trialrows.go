@@ -24,25 +24,25 @@ type trialLog struct {
 	err     error
 
 	sources []arrow.RecordBatch // records that pending refers to
-	pending []rows.Ref          // rows of the next batch
+	pending []rows.RowRef       // rows of the next batch
 }
 
 // add appends the rows of rec, and reports whether the log has room for more. The caller still owns rec.
 func (l *trialLog) add(rec arrow.RecordBatch) bool {
-	for row := 0; row < int(rec.NumRows()) && l.open(); row++ {
+	for row := 0; row < int(rec.NumRows()) && l.hasCapacity(); row++ {
 		if row == 0 || len(l.pending) == 0 {
 			rec.Retain()
 			l.sources = append(l.sources, rec)
 		}
-		l.pending = append(l.pending, rows.Ref{Batch: int32(len(l.sources) - 1), Row: int32(row)})
+		l.pending = append(l.pending, rows.RowRef{Batch: int32(len(l.sources) - 1), Row: int32(row)})
 		if len(l.pending) == trialBatch {
 			l.flush()
 		}
 	}
-	return l.open()
+	return l.hasCapacity()
 }
 
-func (l *trialLog) open() bool { return l.err == nil && l.size < trialBytes }
+func (l *trialLog) hasCapacity() bool { return l.err == nil && l.size < trialBytes }
 
 // flush makes a batch of the pending rows.
 func (l *trialLog) flush() {
@@ -57,9 +57,9 @@ func (l *trialLog) flush() {
 	l.sources, l.pending = l.sources[:0], l.pending[:0]
 }
 
-// end returns the batches. The caller releases them, also if there is an error. readErr is the error with which reading
+// finishBatches returns the batches. The caller releases them, also if there is an error. readErr is the error with which reading
 // ended, and takes precedence over the log's own.
-func (l *trialLog) end(readErr error) ([]arrow.RecordBatch, error) {
+func (l *trialLog) finishBatches(readErr error) ([]arrow.RecordBatch, error) {
 	l.flush()
 	if readErr != nil {
 		return l.batches, readErr
@@ -70,7 +70,7 @@ func (l *trialLog) end(readErr error) ([]arrow.RecordBatch, error) {
 // spreadRows returns rows for a trial from across the job's topic. If the rows are wide, it takes fewer from each place.
 func (j *newJob) spreadRows(ctx context.Context, s *tidemill.Spec) ([]arrow.RecordBatch, error) {
 	var probe, log trialLog
-	batches, err := probe.end(j.sample(ctx, s, sampleRows, func(_ int, rec arrow.RecordBatch) { probe.add(rec) }))
+	batches, err := probe.finishBatches(j.sample(ctx, s, sampleRows, func(_ int, rec arrow.RecordBatch) { probe.add(rec) }))
 	var probed int64
 	for _, b := range batches {
 		probed += b.NumRows()
@@ -80,7 +80,7 @@ func (j *newJob) spreadRows(ctx context.Context, s *tidemill.Spec) ([]arrow.Reco
 		return nil, err
 	}
 	n := min(rowsForTrial(s), trialBytes*probed/int64(probe.size))
-	return log.end(j.sample(ctx, s, n, func(_ int, rec arrow.RecordBatch) { log.add(rec) }))
+	return log.finishBatches(j.sample(ctx, s, n, func(_ int, rec arrow.RecordBatch) { log.add(rec) }))
 }
 
 // firstRows returns the first n rows of a job's merged log. For a job without a merged log, it reads the largest
@@ -98,10 +98,10 @@ func firstRows(ctx context.Context, s *tidemill.Spec, topic source.Topic, info s
 	var log trialLog
 	for b, err := range source.ScanHead(ctx, topic, most, tidemill.Range{First: info.First[most], Next: info.Next[most]}, n, 4096) {
 		if err != nil || !log.add(b.Rows) {
-			return log.end(err)
+			return log.finishBatches(err)
 		}
 	}
-	return log.end(nil)
+	return log.finishBatches(nil)
 }
 
 // firstMergedRows returns the first n rows of a job's merged log.
@@ -110,7 +110,7 @@ func firstMergedRows(ctx context.Context, s tidemill.Spec, topic source.Topic, i
 		return nil, err
 	}
 	var log trialLog
-	return log.end(merged.Scan(ctx, topic, info, &s, info.First, info.Next, func(b tidemill.Batch, _ order.Span) (bool, error) {
+	return log.finishBatches(merged.Scan(ctx, topic, info, &s, info.First, info.Next, func(b tidemill.Batch, _ order.Span) (bool, error) {
 		defer b.Rows.Release()
 		part := b.Slice(tidemill.Range{First: b.Range.First, Next: min(b.Range.Next, n)})
 		defer part.Rows.Release()

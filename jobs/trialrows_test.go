@@ -31,10 +31,10 @@ func TestTrialsIgnoreTheLengthsOfWrites(t *testing.T) {
 	all := b.NewRecordBatch()
 	defer all.Release()
 	s := &tidemill.Spec{Model: "m", Stream: tidemill.StreamSpec{Topic: "t"}, Label: tidemill.LabelSpec{Column: "y"}}
-	if err := autospec.Choose(s, schema, autospec.Sample{{all}}, nil); err != nil {
+	if err := autospec.InferSettings(s, schema, autospec.Sample{{all}}, nil); err != nil {
 		t.Fatal(err)
 	}
-	s = (&autospec.Earlier{}).With(s) // fills in the defaults
+	s = (&autospec.LabelAggregates{}).With(s) // fills in the defaults
 
 	stream := mem.New(mem.Config{})
 	defer stream.Close()

@@ -27,20 +27,20 @@ const partitionSampleRows = 1 << 16
 // offsets back by one window. The extra rows fill the aggregates but are not trained on. It returns notes for the user.
 func prepareWindows(ctx context.Context, stream source.Stream, doc *spec.Document, topic source.Topic, info source.Info, carried bool) ([]string, error) {
 	s := doc.Spec
-	if !windowed.Needed(s) {
+	if !windowed.KeepsKeyState(s) {
 		return nil, nil
 	}
-	plan, err := windowed.Compile(s, info.Schema, doc.Place)
-	if err != nil || len(plan.Made()) == 0 {
+	plan, err := windowed.Compile(s, info.Schema, doc.PositionOf)
+	if err != nil || len(plan.OutputColumnNames()) == 0 {
 		return nil, err
 	}
 	if spread := info.Partitions > 1 && !merged.InTimeOrder(s); spread || plan.KeepsText() {
-		seen := plan.Spread(info.Name)
+		seen := plan.NewKeySpreadDetector(info.Name)
 		seen.Grown = len(info.Former) > 0
 		var bad error
 		if err := source.Sample(ctx, topic, info, partitionSampleRows, func(p int, rows arrow.RecordBatch) {
 			if bad == nil && spread {
-				bad = seen.See(p, rows)
+				bad = seen.Observe(p, rows)
 			}
 			if bad == nil && plan.KeepsText() {
 				bad = plan.CheckTexts(rows)
@@ -62,7 +62,7 @@ func prepareWindows(ctx context.Context, stream source.Stream, doc *spec.Documen
 	}
 	begin, cut := tidemill.Cut(s.Stream.Offsets).Clone(), false
 	for p, first := range begin {
-		from, err := follow.Of(topic, info, s).Back(ctx, plan, p, info.First[p], first)
+		from, err := follow.NewLog(topic, info, s).BackfillStart(ctx, plan, p, info.First[p], first)
 		if err != nil {
 			return nil, err
 		}
@@ -86,7 +86,7 @@ func checkFollowedTopic(ctx context.Context, stream source.Stream, doc *spec.Doc
 		return err
 	}
 	wrong := func(remedy, what string, args ...any) error {
-		return &tidemill.InputError{Place: doc.Place("stream.follow"), What: fmt.Sprintf(what, args...), Remedy: remedy}
+		return &tidemill.InputError{Place: doc.PositionOf("stream.follow"), What: fmt.Sprintf(what, args...), Remedy: remedy}
 	}
 	l, err := follow.OpenEvents(ctx, stream, doc.Spec)
 	if errors.Is(err, tidemill.ErrNotFound) {
@@ -98,7 +98,7 @@ func checkFollowedTopic(ctx context.Context, stream source.Stream, doc *spec.Doc
 	defer l.Topic.Close()
 	for _, f := range append(plan.Needs(), plan.TimeFields()...) {
 		found, _ := l.Schema().FieldsByName(f.Name)
-		if len(found) == 0 || !arrow.TypeEqual(found[0].Type, f.Type) && !rows.Widens(found[0].Type, f.Type) && !rows.Widens(f.Type, found[0].Type) {
+		if len(found) == 0 || !arrow.TypeEqual(found[0].Type, f.Type) && !rows.CanWiden(found[0].Type, f.Type) && !rows.CanWiden(f.Type, found[0].Type) {
 			return wrong("name a topic with the same events", "topic %s has no column %q of type %s, which the windowed aggregates need", l.Info.Name, f.Name, f.Type)
 		}
 	}
@@ -113,7 +113,7 @@ func (svc *Service) backfillWindows(ctx context.Context, a *tidemill.Assignment,
 		return nil, nil
 	}
 	at := order.OfTopic(a, a.Cut)
-	f, err := follow.Of(topic, info, &a.Spec).Restore(ctx, memory, follow.Start{At: at})
+	f, err := follow.NewLog(topic, info, &a.Spec).RestoreFollower(ctx, memory, follow.Start{At: at})
 	if err == nil {
 		err = f.CatchUp(ctx, at)
 	}
@@ -132,7 +132,7 @@ func (svc *Service) backfillWindows(ctx context.Context, a *tidemill.Assignment,
 }
 
 func incompleteWindowsNote(plan *windowed.Plan) string {
-	return fmt.Sprintf("the topic no longer holds its first rows: windowed aggregates are incomplete for %s after its oldest remaining row", plan.Reach())
+	return fmt.Sprintf("the topic no longer holds its first rows: windowed aggregates are incomplete for %s after its oldest remaining row", plan.LookbackText())
 }
 
 // withPlace sets the location of an input error that has none to the spec key at path.
@@ -140,7 +140,7 @@ func withPlace(doc *spec.Document, path string, err error) error {
 	var in *tidemill.InputError
 	if errors.As(err, &in) && in.Place == (tidemill.Place{}) {
 		e := *in
-		e.Place = doc.Place(path)
+		e.Place = doc.PositionOf(path)
 		return &e
 	}
 	return err

@@ -20,12 +20,14 @@ import (
 
 // NewClient returns a client of the judge at the other end of conn. The caller still owns conn. The client is safe for
 // concurrent use. After tidemill.ErrUnavailable, an order may or may not have been carried out.
-func NewClient(conn grpc.ClientConnInterface) Service { return &remote{judgepb.NewJudgeClient(conn)} }
+func NewClient(conn grpc.ClientConnInterface) Service {
+	return &grpcClient{judgepb.NewJudgeClient(conn)}
+}
 
-type remote struct{ judge judgepb.JudgeClient }
+type grpcClient struct{ judge judgepb.JudgeClient }
 
 // Versions implements Service.
-func (c *remote) Versions(ctx context.Context, model string, evidence bool) ([]VersionStatus, error) {
+func (c *grpcClient) Versions(ctx context.Context, model string, evidence bool) ([]VersionStatus, error) {
 	m, err := c.judge.Versions(ctx, &judgepb.VersionsRequest{Model: model, Evidence: evidence})
 	if err != nil {
 		return nil, rpc.Failed(VerbVersions, err)
@@ -38,7 +40,7 @@ func (c *remote) Versions(ctx context.Context, model string, evidence bool) ([]V
 }
 
 // Explain implements Service.
-func (c *remote) Explain(ctx context.Context, model string, version int64) (Explanation, error) {
+func (c *grpcClient) Explain(ctx context.Context, model string, version int64) (Explanation, error) {
 	m, err := c.judge.Explain(ctx, &judgepb.ExplainRequest{Model: model, Version: version})
 	if err != nil {
 		return Explanation{}, rpc.Failed(VerbExplain, err)
@@ -64,7 +66,7 @@ func (c *remote) Explain(ctx context.Context, model string, version int64) (Expl
 }
 
 // ByHand implements Service.
-func (c *remote) ByHand(ctx context.Context, o Order) (tidemill.Champion, error) {
+func (c *grpcClient) ByHand(ctx context.Context, o Order) (tidemill.Champion, error) {
 	m := &judgepb.Order{Model: o.Model, Version: o.Version, By: o.By, Why: o.Why}
 	call := c.judge.Promote
 	switch o.Kind {
@@ -82,7 +84,7 @@ func (c *remote) ByHand(ctx context.Context, o Order) (tidemill.Champion, error)
 }
 
 // Label implements Service.
-func (c *remote) Label(ctx context.Context, l Label) (map[string]int64, error) {
+func (c *grpcClient) Label(ctx context.Context, l Label) (map[string]int64, error) {
 	m, err := c.judge.Label(ctx, &judgepb.LabelOrder{Model: l.Model, Name: l.Name, Version: l.Version, By: l.By, Why: l.Why})
 	if err != nil {
 		return nil, rpc.Failed(VerbLabel, err)
@@ -91,7 +93,7 @@ func (c *remote) Label(ctx context.Context, l Label) (map[string]int64, error) {
 }
 
 // Watch implements Service.
-func (c *remote) Watch(ctx context.Context, model string, f func(*State) error) error {
+func (c *grpcClient) Watch(ctx context.Context, model string, f func(*State) error) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	stream, err := c.judge.Watch(ctx, &judgepb.WatchRequest{Model: model})

@@ -45,12 +45,12 @@ func (j *Judge) Curves(ctx context.Context, model string) (*quality.Evaluation, 
 }
 
 // Importance measures the permutation importance of a recent version's columns, on rows that it was not trained on.
-func (j *Judge) Importance(ctx context.Context, model string) (*quality.Matters, error) {
+func (j *Judge) Importance(ctx context.Context, model string) (*quality.ColumnImportance, error) {
 	e, _, err := j.evaluateRecent(ctx, model, true)
 	if err != nil {
 		return nil, err
 	}
-	return &quality.Matters{Version: e.Version, Importance: e.Importance}, nil
+	return &quality.ColumnImportance{Version: e.Version, Importance: e.Importance}, nil
 }
 
 // evaluateRecent evaluates the champion or an earlier version on rows that it was not trained on. It also returns that
@@ -86,7 +86,7 @@ func (j *Judge) evaluateRecent(ctx context.Context, model string, importance boo
 	if err != nil {
 		return nil, nil, err
 	}
-	if importance && log.Unseen(&v.Version) < minImportanceRows {
+	if importance && log.CountUnseenOffsets(&v.Version) < minImportanceRows {
 		return nil, nil, fmt.Errorf("cannot measure column importance: fewer than %d rows arrived after the recent versions of model %s: %w", minImportanceRows, model, tidemill.ErrNotFound)
 	}
 	e, err := j.evaluateUnseen(ctx, log, v, importance)
@@ -102,7 +102,7 @@ func (j *Judge) versionWithUnseenRows(ctx context.Context, log *evaluator.Log, n
 		wanted = min(max(log.Info.Next.Rows()/20, minCurveRows), wantedCurveRows)
 	}
 	v, last := newest, len(numbers)-1
-	for back := 1; log.Unseen(&v.Version) < wanted && !newest.Version.Outside() && back <= min(maxVersionsBack, 2*last-1); back *= 2 {
+	for back := 1; log.CountUnseenOffsets(&v.Version) < wanted && !newest.Version.Outside() && back <= min(maxVersionsBack, 2*last-1); back *= 2 {
 		m, err := snapshot.ReadVersionManifest(ctx, j.cfg.Bucket, newest.Version.Model, numbers[max(0, last-back)])
 		switch {
 		case errors.Is(err, tidemill.ErrNotFound): // the version was removed after it was listed
@@ -112,7 +112,7 @@ func (j *Judge) versionWithUnseenRows(ctx context.Context, log *evaluator.Log, n
 			v = m
 		}
 	}
-	if log.Unseen(&v.Version) < minCurveRows {
+	if log.CountUnseenOffsets(&v.Version) < minCurveRows {
 		return nil, fmt.Errorf("fewer than %d rows followed the versions of model %s: %w", minCurveRows, v.Version.Model, tidemill.ErrNotFound)
 	}
 	return v, nil
@@ -123,7 +123,7 @@ func (j *Judge) evaluateUnseen(ctx context.Context, log *evaluator.Log, v *snaps
 	if err != nil {
 		return nil, err
 	}
-	m, err := predict.LoadIn(files, j.cfg.Isolator)
+	m, err := predict.LoadIsolated(files, j.cfg.Isolator)
 	if err != nil {
 		return nil, err
 	}

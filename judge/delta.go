@@ -28,7 +28,9 @@ func (j *Judge) relay(model string) *relay.Relay {
 }
 
 // Followed waits until the deltas of a model have a receiver, or ctx ends.
-func (j *Judge) Followed(ctx context.Context, model string) error { return j.relay(model).Wanted(ctx) }
+func (j *Judge) Followed(ctx context.Context, model string) error {
+	return j.relay(model).WaitForReceiver(ctx)
+}
 
 // Delta receives a delta from the trainer that leads the model's job, checks it, and forwards it to the replicas.
 func (j *Judge) Delta(ctx context.Context, model string, d *delta.Delta) { j.relay(model).Add(ctx, d) }

@@ -6,15 +6,15 @@
 // baseline. The decision rules are in judge/gate, which is pure.
 //
 // One process at a time judges a model: the holder of the model's lease. The lease's value
-// (wire.Judging) reports what the candidates wait for and the first row that the stream must
+// (wire.JudgeStatus) reports what the candidates wait for and the first row that the stream must
 // retain. A process that takes over a model needs only the store.
 //
 //	judge.go    follows jobs and members, and starts runs; scan.go finds models without a judge
 //	run.go      the loop for one model, and the interface of the two policies
-//	behind.go   skips versions if too many wait
+//	skip_versions.go   skips versions if too many wait
 //	recover.go  restores a run's state from the store
-//	hand.go     promote and rollback; label.go has version labels
-//	status.go   lists and explains versions; report.go publishes a run's status
+//	operator_orders.go     promote and rollback; version_label.go has version labels
+//	status.go   lists and explains versions; status_report.go publishes a run's status
 //
 //	internal/line    the policy of the default gate
 //	internal/book    the policy that tests each version separately

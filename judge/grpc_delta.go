@@ -39,7 +39,7 @@ func (s *grpcService) Follow(m *judgepb.FollowRequest, stream grpc.ServerStreami
 }
 
 // Follow implements Service.
-func (c *remote) Follow(ctx context.Context, model string, f func(*delta.Delta) error) error {
+func (c *grpcClient) Follow(ctx context.Context, model string, f func(*delta.Delta) error) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	stream, err := c.judge.Follow(ctx, &judgepb.FollowRequest{Model: model})

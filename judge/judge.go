@@ -39,7 +39,7 @@ type Config struct {
 	Logger *slog.Logger
 	Events Events
 	// Isolator runs engines that may crash in a child process. If it is nil, all engines run in this process.
-	Isolator engine.Isolator
+	Isolator engine.IsolatedCompiler
 	// Tables shares large tables with the other roles of the process; nil shares them only within the judge.
 	Tables *snapshot.Cache
 	// ScoreBatch is how many rows are scored at a time; default 256.
@@ -63,9 +63,9 @@ type Events struct {
 type Judge struct {
 	cfg      Config
 	log      *slog.Logger
-	requests chan request // requests for models that have no run in this process
+	requests chan runRequest // requests for models that have no run in this process
 	stored   storedFigures
-	reports  *skew.Reports
+	reports  *skew.ReportReader
 
 	mu         sync.Mutex
 	runs       map[string]*run
@@ -83,8 +83,8 @@ type Judge struct {
 	nextVersions, nextRows int
 }
 
-// request asks a model's run to poll for versions or, if do is set, to carry out a task.
-type request struct {
+// runRequest asks a model's run to poll for versions or, if do is set, to carry out a task.
+type runRequest struct {
 	model string
 	task
 }
@@ -105,8 +105,8 @@ type job struct {
 	proofs        []int64 // the positions of the versions that the job makes in its initial backlog
 }
 
-// accepts reports whether a version is a candidate. Versions of an earlier job with the same name are not.
-func (t job) accepts(v *tidemill.Version) bool {
+// isCandidate reports whether a version is a candidate. Versions of an earlier job with the same name are not.
+func (t job) isCandidate(v *tidemill.Version) bool {
 	return v.Outside() || v.Job != t.name || v.Lineage == t.lineage
 }
 
@@ -145,7 +145,7 @@ func New(cfg Config) *Judge {
 		cfg.free = ram.Free
 	}
 	return &Judge{
-		cfg: cfg, log: cfg.Logger, reports: &skew.Reports{Sessions: cfg.Sessions}, requests: make(chan request, 1024), runs: map[string]*run{}, jobs: map[string]job{},
+		cfg: cfg, log: cfg.Logger, reports: &skew.ReportReader{Sessions: cfg.Sessions}, requests: make(chan runRequest, 1024), runs: map[string]*run{}, jobs: map[string]job{},
 		last: map[string]int64{}, idle: map[string]idleModel{}, waiting: map[string]bool{}, allDecided: map[string]int64{}, members: jobrecord.Roster{}, relays: map[string]*relay.Relay{},
 	}
 }
@@ -186,7 +186,7 @@ func (j *Judge) Run(ctx context.Context) error {
 			judging, thorough := judging, n%thoroughEvery == 0
 			all.Go(func() {
 				began := time.Now()
-				j.scan(judging, &all, thorough)
+				j.startUnclaimedRuns(judging, &all, thorough)
 				scanned <- time.Since(began)
 			})
 		default: // the previous scan is still running
@@ -239,7 +239,7 @@ func (j *Judge) Run(ctx context.Context) error {
 				scan()
 			}
 		case a := <-requests:
-			j.begin(judging, &all, a, false)
+			j.deliverOrStartRun(judging, &all, a, false)
 		case <-timer.C:
 			if unknown == 0 {
 				scan()
@@ -256,7 +256,7 @@ func (j *Judge) setMember(e lease.Entry) (yields bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.members.Set(e)
-	return j.members.Yields(j.cfg.Member.ID)
+	return j.members.ShouldYieldWork(j.cfg.Member.ID)
 }
 
 // setJob applies a change of a job's record.
@@ -271,7 +271,7 @@ func (j *Judge) setJob(e lease.Entry) {
 			}
 		}
 		j.mu.Unlock()
-		j.deliver(request{model: rivalOf})
+		j.deliverToRun(runRequest{model: rivalOf})
 		return
 	}
 	var a tidemill.Assignment
@@ -292,7 +292,7 @@ func (j *Judge) setJob(e lease.Entry) {
 		r.wake()
 	}
 	if was.rivalOf != now.rivalOf {
-		j.deliver(request{model: was.rivalOf})
+		j.deliverToRun(runRequest{model: was.rivalOf})
 		if now.rivalOf != "" {
 			j.Offered(now.rivalOf)
 		}
@@ -330,9 +330,9 @@ func (j *Judge) setLeader(e lease.Entry) {
 	}
 }
 
-// backlogOf returns the sum of the topic's end offsets at the time the given job was submitted, or 0 if the job's
+// rowsAtSubmit returns the sum of the topic's end offsets at the time the given job was submitted, or 0 if the job's
 // record is gone.
-func (j *Judge) backlogOf(ctx context.Context, model, job string) (int64, error) {
+func (j *Judge) rowsAtSubmit(ctx context.Context, model, job string) (int64, error) {
 	if t, known := j.jobOf(model); known && t.name == job {
 		return t.backlog, nil
 	}
@@ -362,7 +362,7 @@ func (j *Judge) leaderJudges(model string) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	_, trains := j.leader.Offers[model]
-	return trains && j.leader.ID != j.cfg.Member.ID && j.members.Has(j.leader.ID) && !j.members.Yields(j.leader.ID)
+	return trains && j.leader.ID != j.cfg.Member.ID && j.members.Has(j.leader.ID) && !j.members.ShouldYieldWork(j.leader.ID)
 }
 
 // moreVersions reports whether a model may still get versions. The result cut, if known, is a lower bound on the
@@ -393,17 +393,17 @@ func (j *Judge) jobOf(model string) (job, bool) {
 // Offered notifies the judge that a model has new versions in the store. It does not block. If the notification is
 // dropped, a scan finds the versions.
 func (j *Judge) Offered(model string) {
-	if j.deliver(request{model: model}) {
+	if j.deliverToRun(runRequest{model: model}) {
 		return
 	}
 	select {
-	case j.requests <- request{model: model}:
+	case j.requests <- runRequest{model: model}:
 	default:
 	}
 }
 
-// deliver gives a request to its model's run, and reports whether this process has one.
-func (j *Judge) deliver(a request) bool {
+// deliverToRun gives a request to its model's run, and reports whether this process has one.
+func (j *Judge) deliverToRun(a runRequest) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	r := j.runs[a.model]
@@ -418,10 +418,10 @@ func (j *Judge) deliver(a request) bool {
 	return true
 }
 
-// begin passes a request to the run that judges its model, and starts such a run if there is none. moreRows tells a new
+// deliverOrStartRun passes a request to the run that judges its model, and starts such a run if there is none. moreRows tells a new
 // run that many rows have arrived since the model was last judged.
-func (j *Judge) begin(ctx context.Context, all *sync.WaitGroup, a request, moreRows bool) {
-	if snapshot.CheckName("model", a.model) != nil || j.deliver(a) {
+func (j *Judge) deliverOrStartRun(ctx context.Context, all *sync.WaitGroup, a runRequest, moreRows bool) {
+	if snapshot.CheckName("model", a.model) != nil || j.deliverToRun(a) {
 		return
 	}
 	r := newRun(j, a.model)
@@ -432,12 +432,12 @@ func (j *Judge) begin(ctx context.Context, all *sync.WaitGroup, a request, moreR
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.runs[a.model] != nil { // a scan has started a run for this model in the meantime
-		go j.deliver(a)
+		go j.deliverToRun(a)
 		return
 	}
 	r.records.Last = j.last[a.model]
 	j.runs[a.model] = r
-	all.Go(func() { r.serve(ctx) })
+	all.Go(func() { r.holdLeaseAndJudge(ctx) })
 }
 
 // Busy reports whether this judge has a run for a model. A run can outlast the model's job: the judge scores the
@@ -448,9 +448,9 @@ func (j *Judge) Busy(model string) bool {
 	return j.runs[model] != nil
 }
 
-// leave unregisters a run that has finished judging its model, and returns true. If new work has arrived for the run,
+// unregisterFinishedRun unregisters a run that has finished judging its model, and returns true. If new work has arrived for the run,
 // leave keeps it and returns false.
-func (j *Judge) leave(r *run, left idleModel) bool {
+func (j *Judge) unregisterFinishedRun(r *run, left idleModel) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if r.pending() {
@@ -467,5 +467,5 @@ func (j *Judge) remove(r *run) {
 		delete(j.runs, r.model)
 	}
 	j.last[r.model] = r.records.Last
-	j.stored.forget(r.model)
+	j.stored.invalidate(r.model)
 }

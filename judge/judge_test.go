@@ -36,7 +36,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	goleak.VerifyTestMain(m)
 }
 
@@ -106,7 +106,7 @@ func (w *world) judges(id string, peer func(context.Context, tidemill.Member) (H
 // serves returns the current champion record.
 func (w *world) serves() *tidemill.Champion {
 	w.t.Helper()
-	champions, err := registry.Champions(w.b, "m")
+	champions, err := registry.ChampionChain(w.b, "m")
 	must(w.t, err)
 	_, rec, err := registry.LastChampion(w.t.Context(), champions)
 	must(w.t, err)
@@ -115,7 +115,7 @@ func (w *world) serves() *tidemill.Champion {
 
 func (w *world) crown(records ...tidemill.Champion) {
 	w.t.Helper()
-	champions, err := registry.Champions(w.b, "m")
+	champions, err := registry.ChampionChain(w.b, "m")
 	must(w.t, err)
 	for i, c := range records {
 		c.Model, c.Seq = "m", int64(i+1)
@@ -275,7 +275,7 @@ func TestRowsThatComeLaterCount(t *testing.T) {
 			if err != nil || d.Decision != tidemill.Held || !strings.Contains(d.Reason, "100 labelled rows were left to test") {
 				t.Fatalf("%q: after 100 rows: %+v, %v", state, d, err)
 			}
-			if s, err := jobrecord.Judging(t.Context(), w.sessions, "m"); s != nil || err != nil {
+			if s, err := jobrecord.JudgeState(t.Context(), w.sessions, "m"); s != nil || err != nil {
 				t.Errorf("%q: nothing is to be done, and the lease is held: %+v, %v", state, s, err)
 			}
 			for seed := range uint64(4) {
@@ -516,7 +516,7 @@ func TestOneJudgesAtATime(t *testing.T) {
 		}
 		retry.Sleep(t.Context(), time.Minute)
 		for left := len(judges); left > 0; left-- {
-			s, err := jobrecord.Judging(t.Context(), w.sessions, "m")
+			s, err := jobrecord.JudgeState(t.Context(), w.sessions, "m")
 			if err != nil || s == nil || s.Seen != int64(4-left) {
 				t.Fatalf("with %d judges: %+v, %v", left, s, err)
 			}
@@ -533,7 +533,7 @@ func TestOneJudgesAtATime(t *testing.T) {
 				break
 			}
 			retry.Sleep(t.Context(), 20*time.Second)
-			if s, err = jobrecord.Judging(t.Context(), w.sessions, "m"); err != nil || s == nil || s.Judge.ID == holder || s.Seen != int64(5-left) {
+			if s, err = jobrecord.JudgeState(t.Context(), w.sessions, "m"); err != nil || s == nil || s.Judge.ID == holder || s.Seen != int64(5-left) {
 				t.Fatalf("after %s has gone: %+v, %v", holder, s, err)
 			}
 		}

@@ -22,7 +22,7 @@ func TestConstantHasTheWithdrawnVersionsClasses(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := &record.Log{Bucket: b, Model: "m", Logger: slog.New(slog.DiscardHandler)}
-	if got := l.ConstantFor(t.Context(), 1, predict.NewConstant(&s, []float32{0.25, 0.25, 0.5}, 100)); !slices.Equal(got, []float32{0.5, 0.5}) {
+	if got := l.BaselineForVersion(t.Context(), 1, predict.NewConstant(&s, []float32{0.25, 0.25, 0.5}, 100)); !slices.Equal(got, []float32{0.5, 0.5}) {
 		t.Errorf("the constant is %v", got)
 	}
 }

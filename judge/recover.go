@@ -20,7 +20,7 @@ import (
 func (r *run) recover(ctx context.Context) error {
 	r.close()
 	r.job, _ = r.j.jobOf(r.model)
-	numbers, newest, err := r.newest(ctx)
+	numbers, newest, err := r.versionsAndNewest(ctx)
 	if err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func (r *run) recover(ctx context.Context) error {
 	cfg := gate.Config{Model: r.model, Partitions: r.rows.Parts, Gate: r.rows.Spec.Gate, Delay: r.rows.Spec.Label.Delay, Regression: r.rows.Spec.Label.Type == tidemill.Regression}
 	cfg.NoLabel = !r.rows.Spec.HasLabel()
 	damage := r.loadChampion(ctx, rec, &cfg)
-	if damage != nil && !retry.Lost(damage) {
+	if damage != nil && !retry.IsDataLoss(damage) {
 		return damage
 	}
 	if err := r.rows.ResetBaseline(ctx, &snapshot.VersionFiles{Version: newest.Version, Spec: newest.Spec}); err != nil {
@@ -82,9 +82,9 @@ func newPolicy(ctx context.Context, r *run, cfg gate.Config, lineage string) (po
 	}
 	return line.New(ctx, line.Config{
 		Gate: cfg, Lineage: lineage, Running: running, Rows: r.rows, Models: r.models, Records: r.records, Relay: r.j.relay(r.model), Logger: r.log,
-		Backlog:  func(ctx context.Context, job string) (int64, error) { return r.j.backlogOf(ctx, r.model, job) },
+		Backlog:  func(ctx context.Context, job string) (int64, error) { return r.j.rowsAtSubmit(ctx, r.model, job) },
 		Rivals:   func() map[string]string { return r.j.rivalsOf(r.model) },
-		Requests: func(ctx context.Context) *skew.Requests { return r.j.reports.Of(ctx, r.model) },
+		Requests: func(ctx context.Context) *skew.RequestStats { return r.j.reports.MergedReport(ctx, r.model) },
 		Presence: func(ctx context.Context) (*skew.Presence, error) {
 			return skew.ReadPresence(ctx, r.j.cfg.Source, &r.rows.Spec)
 		},
@@ -92,7 +92,7 @@ func newPolicy(ctx context.Context, r *run, cfg gate.Config, lineage string) (po
 }
 
 // loadChampion loads the champion and the anchor named by rec, which may be nil, and stores them in cfg. If the
-// champion is damaged or gone, the error satisfies retry.Lost.
+// champion is damaged or gone, the error satisfies retry.IsDataLoss.
 func (r *run) loadChampion(ctx context.Context, rec *tidemill.Champion, cfg *gate.Config) (err error) {
 	if rec == nil {
 		return nil
@@ -105,7 +105,7 @@ func (r *run) loadChampion(ctx context.Context, rec *tidemill.Champion, cfg *gat
 	if cfg.Champion, err = r.load(ctx, rec.Version); err != nil || rec.Anchor == 0 || rec.Anchor == rec.Version {
 		return err
 	}
-	if cfg.Anchor, err = r.load(ctx, rec.Anchor); retry.Lost(err) {
+	if cfg.Anchor, err = r.load(ctx, rec.Anchor); retry.IsDataLoss(err) {
 		r.log.Error("the anchor version is damaged; candidates are compared only with the champion", "version", rec.Anchor, "err", err)
 		return nil
 	}
@@ -129,22 +129,22 @@ func (r *run) load(ctx context.Context, n int64) (gate.Serving, error) {
 func (r *run) offerAgain(ctx context.Context, n int64) error {
 	b := r.j.cfg.Bucket
 	v, err := registry.ReadVersionRecord(ctx, b, r.model, n)
-	if err != nil && !retry.Lost(err) {
+	if err != nil && !retry.IsDataLoss(err) {
 		return err
 	}
-	if err == nil && !r.job.accepts(&v) {
+	if err == nil && !r.job.isCandidate(&v) {
 		return nil
 	}
 	d, err := registry.ReadDecision(ctx, b, r.model, n)
 	if err == nil && (d.Decision == tidemill.Rejected || d.Decision == tidemill.Superseded) {
 		return nil
 	}
-	if err != nil && !retry.Lost(err) {
+	if err != nil && !retry.IsDataLoss(err) {
 		return err
 	}
 	if !errors.Is(err, tidemill.ErrNotFound) && d.Decision != tidemill.Held {
 		// do not offer a version that has served before, because it must have been rolled back since
-		if served, err := registry.Crowned(ctx, b, r.model, n); err != nil || served != nil {
+		if served, err := registry.LastPromotion(ctx, b, r.model, n); err != nil || served != nil {
 			return err
 		}
 	}
@@ -162,9 +162,9 @@ func (r *run) offerAgain(ctx context.Context, n int64) error {
 	return r.policy.Offer(ctx, files, false)
 }
 
-// newest returns the numbers of the model's versions, and the manifest of the newest readable one. It prefers a version of the model's
+// versionsAndNewest returns the numbers of the model's versions, and the manifest of the newest readable one. It prefers a version of the model's
 // own job to imports and copies.
-func (r *run) newest(ctx context.Context) ([]int64, *snapshot.VersionManifest, error) {
+func (r *run) versionsAndNewest(ctx context.Context) ([]int64, *snapshot.VersionManifest, error) {
 	numbers, err := registry.ListVersions(ctx, r.j.cfg.Bucket, r.model)
 	if err != nil {
 		return nil, nil, err
@@ -173,7 +173,7 @@ func (r *run) newest(ctx context.Context) ([]int64, *snapshot.VersionManifest, e
 	for _, n := range slices.Backward(numbers) {
 		m, err := snapshot.ReadVersionManifest(ctx, r.j.cfg.Bucket, r.model, n)
 		switch {
-		case err != nil && !retry.Lost(err):
+		case err != nil && !retry.IsDataLoss(err):
 			return nil, nil, err
 		case err != nil:
 		case !m.Version.Outside():
@@ -204,14 +204,14 @@ func (r *run) fallBack(ctx context.Context, rec *tidemill.Champion, damage error
 			r.log.Error("no earlier champion is intact; the next version that beats the constant baseline will serve")
 			return 0, nil
 		}
-		cut, checks, err := r.admit(ctx, rec.Version, r.j.cfg.Member.ID)
+		cut, checks, err := r.prepareUntestedVersion(ctx, rec.Version, r.j.cfg.Member.ID)
 		if err == nil {
 			var outs []gate.Outcome
 			if outs, err = r.policy.Step(ctx, gate.Fallback{Version: rec.Version, Cut: cut, Why: why, Mechanics: checks}); len(outs) > 0 {
 				return r.policy.Rule().Champion().Version, err // the gate has accepted the fallback, so any error comes from the store
 			}
 		}
-		if !retry.Lost(err) && !errors.Is(err, tidemill.ErrInvalid) {
+		if !retry.IsDataLoss(err) && !errors.Is(err, tidemill.ErrInvalid) {
 			return 0, err
 		}
 		r.log.Warn("an earlier champion cannot serve either", "version", rec.Version, "err", err)

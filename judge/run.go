@@ -41,7 +41,7 @@ type policy interface {
 	Advance(ctx context.Context) (stored bool, err error)
 	// Demand returns the rows that the gate needs. moreRows is true if many rows have arrived since the model was last
 	// judged.
-	Demand(moreRows bool) rows.Demand
+	Demand(moreRows bool) rows.NeededRows
 	Contenders() []wire.Contender
 	// Awaited returns a notice for each column that requests lack, and that keeps a contender from taking over.
 	Awaited() []wire.Notice
@@ -64,7 +64,7 @@ type run struct {
 	models  *models.Cache
 	records *record.Log
 	policy  policy // the gate's policy; nil before recover and after close
-	report  report
+	report  statusReporter
 
 	job   job   // the job that trains the model; versions of earlier jobs with the same name are not candidates
 	seen  int64 // the newest version that was offered or skipped
@@ -72,7 +72,7 @@ type run struct {
 	polls int   // number of times that the store was polled for versions
 
 	offering bool // a version is being offered, and no task is running
-	backlog  backlog
+	backlog  versionBacklog
 
 	lastPoll   time.Time
 	lastActive time.Time // when rows or versions last arrived
@@ -86,7 +86,7 @@ const (
 	// acquireWithin bounds the wait for a model's lease that another process has just taken.
 	acquireWithin = 5 * time.Second
 	// leaseTTL is long to keep renewals cheap, since every trained model has a lease. The leases of a dead process are
-	// deleted sooner (Judge.orphaned).
+	// deleted sooner (Judge.deleteOrphanedLease).
 	leaseTTL = 2 * time.Minute
 	// A model that has had no rows or versions for idleAfter is polled only every idleEvery. The trainer announces new
 	// versions anyway.
@@ -110,9 +110,9 @@ func newRun(j *Judge, model string) *run {
 	r := &run{
 		j: j, log: log, model: model, kick: make(chan struct{}, 1), woken: true,
 		models: models.New(cfg.Bucket, cfg.Tables, model, cfg.Isolator, log),
-		report: report{log: log, logged: map[int64]int64{}},
+		report: statusReporter{log: log, logged: map[int64]int64{}},
 	}
-	r.rows = rows.New(rows.Config{Source: cfg.Source, Bucket: cfg.Bucket, Logger: log, Batch: cfg.ScoreBatch, Alarmed: r.signal, Yield: r.yield})
+	r.rows = rows.New(rows.Config{Source: cfg.Source, Bucket: cfg.Bucket, Logger: log, Batch: cfg.ScoreBatch, Alarmed: r.signal, Yield: r.yieldToOrders})
 	r.records = &record.Log{Bucket: cfg.Bucket, Model: model, Member: cfg.Member.ID, Logger: log, Decided: cfg.Events.Decided, Crowned: r.onChampion}
 	return r
 }
@@ -124,7 +124,7 @@ func (r *run) onChampion(rec tidemill.Champion) {
 	if f := r.j.cfg.Events.Champion; f != nil {
 		f(rec)
 	}
-	r.j.deliver(request{model: r.job.rivalOf})
+	r.j.deliverToRun(runRequest{model: r.job.rivalOf})
 }
 
 // enqueue hands a task to the run. Any goroutine may call it.
@@ -166,8 +166,8 @@ func (r *run) pending() bool {
 	return len(r.queue) > 0 || r.woken
 }
 
-// serve holds the model's lease for as long as there is something to judge.
-func (r *run) serve(ctx context.Context) {
+// holdLeaseAndJudge holds the model's lease for as long as there is something to judge.
+func (r *run) holdLeaseAndJudge(ctx context.Context) {
 	defer func() {
 		r.j.mu.Lock()
 		r.j.remove(r)
@@ -178,7 +178,7 @@ func (r *run) serve(ctx context.Context) {
 			t.drop()
 		}
 	}()
-	r.report.sent = wire.Judging{Judge: r.j.cfg.Member}
+	r.report.sent = wire.JudgeStatus{Judge: r.j.cfg.Member}
 	value, err := json.Marshal(r.report.sent)
 	if err == nil {
 		r.report.lease, err = lease.NewSession(r.j.cfg.Sessions.Lasting(leaseTTL), wire.JudgePrefix+r.model, value, lease.SessionConfig{})
@@ -187,8 +187,8 @@ func (r *run) serve(ctx context.Context) {
 		r.log.Error("the model cannot be judged", "err", err)
 		return
 	}
-	err = r.report.lease.Hold(ctx, acquireWithin, func(ctx context.Context) error {
-		r.judge(ctx)
+	err = r.report.lease.RunWhileHeld(ctx, acquireWithin, func(ctx context.Context) error {
+		r.judgeUntilDone(ctx)
 		return nil
 	})
 	if err != nil && !errors.Is(err, tidemill.ErrExists) { // ErrExists means that another process judges the model
@@ -196,8 +196,8 @@ func (r *run) serve(ctx context.Context) {
 	}
 }
 
-// judge calls main until no work is left or ctx ends. Each call restores its state from the store.
-func (r *run) judge(ctx context.Context) {
+// judgeUntilDone calls main until no work is left or ctx ends. Each call restores its state from the store.
+func (r *run) judgeUntilDone(ctx context.Context) {
 	for wait := (retry.Backoff{First: restartFirst, Most: restartMost}); ; {
 		began := time.Now()
 		err := r.main(ctx)
@@ -208,7 +208,7 @@ func (r *run) judge(ctx context.Context) {
 		}
 		switch {
 		case err == nil || errors.Is(err, errNone) || errors.Is(err, errYield):
-			if r.j.leave(r, left) {
+			if r.j.unregisterFinishedRun(r, left) {
 				return
 			}
 			retry.Sleep(ctx, 20*time.Millisecond)
@@ -233,7 +233,7 @@ func (r *run) judge(ctx context.Context) {
 // fail publishes an error that keeps the run from judging. The next status replaces it. err may be nil.
 func (r *run) fail(err error) {
 	if err != nil && !errors.Is(err, errNone) && !errors.Is(err, context.Canceled) {
-		r.report.amend(func(s *wire.Judging) { s.Trouble = errtext.WithoutKind(err.Error()) })
+		r.report.amend(func(s *wire.JudgeStatus) { s.Trouble = errtext.WithoutKind(err.Error()) })
 	}
 }
 
@@ -265,7 +265,7 @@ func (r *run) main(ctx context.Context) error {
 	timer := time.NewTimer(pollEvery)
 	defer timer.Stop()
 	for ctx.Err() == nil {
-		if err := r.work(ctx); err != nil {
+		if err := r.processPendingWork(ctx); err != nil {
 			return err
 		}
 		d := r.policy.Demand(r.moreRows)
@@ -285,7 +285,7 @@ func (r *run) main(ctx context.Context) error {
 			}
 			r.ended = true
 		}
-		timer.Reset(r.pause(d))
+		timer.Reset(r.waitInterval(d))
 		batches, failed := r.rows.Batches()
 		if d.Full {
 			batches = nil
@@ -307,8 +307,8 @@ func (r *run) main(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// obey carries out the queued tasks, which are operators' orders. They go before all other work.
-func (r *run) obey(ctx context.Context) error {
+// runQueuedOrders carries out the queued tasks, which are operators' orders. They go before all other work.
+func (r *run) runQueuedOrders(ctx context.Context) error {
 	r.mu.Lock()
 	queue := r.queue
 	r.queue = nil
@@ -324,19 +324,19 @@ func (r *run) obey(ctx context.Context) error {
 	return nil
 }
 
-// yield carries out the queued tasks while rows are read for a version, which can take long.
-func (r *run) yield(ctx context.Context) error {
+// yieldToOrders carries out the queued tasks while rows are read for a version, which can take long.
+func (r *run) yieldToOrders(ctx context.Context) error {
 	if !r.offering {
 		return nil
 	}
 	r.offering = false
 	defer func() { r.offering = true }()
-	return r.obey(ctx)
+	return r.runQueuedOrders(ctx)
 }
 
-// work carries out the queued tasks, offers new versions, and lets the policy advance.
-func (r *run) work(ctx context.Context) error {
-	if err := r.obey(ctx); err != nil {
+// processPendingWork carries out the queued tasks, offers new versions, and lets the policy advance.
+func (r *run) processPendingWork(ctx context.Context) error {
+	if err := r.runQueuedOrders(ctx); err != nil {
 		return err
 	}
 	if err := r.poll(ctx); err != nil {
@@ -357,7 +357,7 @@ func (r *run) work(ctx context.Context) error {
 }
 
 // follow starts reading the topic. After an error that needs no restart it pauses and returns nil, so that main tries again.
-func (r *run) follow(ctx context.Context, d rows.Demand) error {
+func (r *run) follow(ctx context.Context, d rows.NeededRows) error {
 	err := r.rows.Follow(ctx, d)
 	if err == nil || ctx.Err() != nil || errors.Is(err, rows.ErrDropped) {
 		return err
@@ -369,8 +369,8 @@ func (r *run) follow(ctx context.Context, d rows.Demand) error {
 	return nil
 }
 
-// pause returns how long main waits for rows or versions.
-func (r *run) pause(d rows.Demand) time.Duration {
+// waitInterval returns how long main waits for rows or versions.
+func (r *run) waitInterval(d rows.NeededRows) time.Duration {
 	switch {
 	case r.report.unsent:
 		return reportEvery
@@ -382,7 +382,7 @@ func (r *run) pause(d rows.Demand) time.Duration {
 
 // caughtUp reports whether no more versions will be made and the existing rows have been processed. Once reading has
 // begun it continues to the end, because a provisional champion may be proven on the way.
-func (r *run) caughtUp(d rows.Demand) bool {
+func (r *run) caughtUp(d rows.NeededRows) bool {
 	if r.rows.Following() {
 		return r.rows.AtEnd()
 	}
@@ -390,15 +390,15 @@ func (r *run) caughtUp(d rows.Demand) bool {
 }
 
 // status returns the judging status that is published in the model's lease. The caller adds the gate's state.
-func (r *run) status(d rows.Demand) wire.Judging {
+func (r *run) status(d rows.NeededRows) wire.JudgeStatus {
 	trouble := ""
 	if err := r.rows.Unreadable; err != nil {
 		trouble = errtext.WithoutKind(err.Error())
 	}
-	return wire.Judging{
+	return wire.JudgeStatus{
 		Trouble: trouble, Behind: r.backlog.describe(time.Now()),
 		Judge: r.j.cfg.Member, Seen: r.seen, Record: r.records.Last, From: d.Retain, Contenders: r.policy.Contenders(),
-		Awaited: r.policy.Awaited(), Drift: r.rows.Notices(), Distributions: r.rows.Distributions(), Sampling: r.rows.Sampling(),
+		Awaited: r.policy.Awaited(), Drift: r.rows.Notices(), Distributions: r.rows.DriftDistributions(), Sampling: r.rows.DescribeSampling(),
 	}
 }
 
@@ -436,7 +436,7 @@ func (r *run) poll(ctx context.Context) error {
 		return err
 	}
 	// Check for new partitions only after the job has ended. While it runs, the cuts of its versions reveal them.
-	if thorough = thorough || news || r.seen != seen; thorough && r.ended && r.rows.Grown(ctx) {
+	if thorough = thorough || news || r.seen != seen; thorough && r.ended && r.rows.HasNewPartitions(ctx) {
 		return errGrown
 	}
 	if err := r.policy.Refresh(ctx, thorough); err != nil {
@@ -469,7 +469,7 @@ func (r *run) offerAll(ctx context.Context, numbers []int64) error {
 		// here.
 		r.seen = n
 		if r.rows.End != nil && r.policy.Demand(false).Watched != 0 {
-			r.records.Retire(ctx, r.rows.Spec.Serve.Keep)
+			r.records.RemoveOldVersions(ctx, r.rows.Spec.Serve.Keep)
 		}
 	}
 	return nil
@@ -490,7 +490,7 @@ func (r *run) offer(ctx context.Context, n int64) error {
 		_, err = r.policy.Step(ctx, gate.Offer{Version: n, Cut: r.rows.CutOf(&m.Version, &m.Spec), Mechanics: gate.Mechanics{Integrity: gate.FindingOf(err)}})
 		return err
 	}
-	if !r.job.accepts(&files.Version) {
+	if !r.job.isCandidate(&files.Version) {
 		return nil
 	}
 	if files.Version.CopyOf != 0 { // a copy of a rival's version has the rival's spec, so skip the comparison of specs

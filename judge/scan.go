@@ -16,9 +16,9 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/record"
 )
 
-// scan starts a run for each unclaimed model that has an undecided version. With thorough it also starts one for each idle model that
+// startUnclaimedRuns starts a run for each unclaimed model that has an undecided version. With thorough it also starts one for each idle model that
 // has new rows.
-func (j *Judge) scan(ctx context.Context, all *sync.WaitGroup, thorough bool) {
+func (j *Judge) startUnclaimedRuns(ctx context.Context, all *sync.WaitGroup, thorough bool) {
 	models, err := snapshot.Folders(ctx, j.cfg.Bucket, "models/")
 	if err != nil {
 		return // the next scan tries again
@@ -29,7 +29,7 @@ func (j *Judge) scan(ctx context.Context, all *sync.WaitGroup, thorough bool) {
 	}
 	judged := map[string]bool{}
 	for _, e := range held {
-		judged[e.Key[len(wire.JudgePrefix):]] = !j.orphaned(ctx, e)
+		judged[e.Key[len(wire.JudgePrefix):]] = !j.deleteOrphanedLease(ctx, e)
 	}
 	var idle []string
 	for _, model := range models {
@@ -43,12 +43,12 @@ func (j *Judge) scan(ctx context.Context, all *sync.WaitGroup, thorough bool) {
 		if _, more := j.moreVersions(model); quiet && !more {
 			idle = append(idle, model)
 		} else if j.needsJudge(ctx, model) {
-			j.begin(ctx, all, request{model: model}, false)
+			j.deliverOrStartRun(ctx, all, runRequest{model: model}, false)
 		}
 	}
 	for model := range roundRobin(idle, &j.nextVersions) {
 		if j.needsJudge(ctx, model) {
-			j.begin(ctx, all, request{model: model}, false)
+			j.deliverOrStartRun(ctx, all, runRequest{model: model}, false)
 		}
 	}
 	if !thorough {
@@ -57,7 +57,7 @@ func (j *Judge) scan(ctx context.Context, all *sync.WaitGroup, thorough bool) {
 	topics := map[string]int64{} // caches the row counts of topics, which many models may share
 	for model := range roundRobin(idle, &j.nextRows) {
 		if ctx.Err() == nil && j.hasNewRows(ctx, model, topics) {
-			j.begin(ctx, all, request{model: model}, true)
+			j.deliverOrStartRun(ctx, all, runRequest{model: model}, true)
 		}
 	}
 }
@@ -74,9 +74,9 @@ func roundRobin(models []string, next *int) iter.Seq[string] {
 	}
 }
 
-// orphaned reports whether a model's lease belongs to a process that has ended, and deletes it if so.
-func (j *Judge) orphaned(ctx context.Context, e lease.Entry) bool {
-	var s wire.Judging
+// deleteOrphanedLease reports whether a model's lease belongs to a process that has ended, and deletes it if so.
+func (j *Judge) deleteOrphanedLease(ctx context.Context, e lease.Entry) bool {
+	var s wire.JudgeStatus
 	if json.Unmarshal(e.Value, &s) != nil {
 		return false
 	}
@@ -111,7 +111,7 @@ func (j *Judge) needsJudge(ctx context.Context, model string) bool {
 	if err != nil || len(numbers) == 0 {
 		return false
 	}
-	open, err := registry.Undecided(ctx, j.cfg.Bucket, model, trains.accepts)
+	open, err := registry.NewestCandidate(ctx, j.cfg.Bucket, model, trains.isCandidate)
 	if err != nil {
 		return false
 	}

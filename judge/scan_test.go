@@ -52,14 +52,14 @@ func TestOrphansAreTakenOver(t *testing.T) {
 		}
 		stopA, stopB := keep("a"), keep("b")
 		defer stopB()
-		value, err := json.Marshal(wire.Judging{Judge: tidemill.Member{ID: "a"}})
+		value, err := json.Marshal(wire.JudgeStatus{Judge: tidemill.Member{ID: "a"}})
 		must(t, err)
 		_, err = w.sessions.Lasting(time.Hour).Create(t.Context(), wire.JudgePrefix+"m", value)
 		must(t, err)
 		_, stop := w.judges("b", nil)
 		defer stop()
 		judge := func() string {
-			s, err := jobrecord.Judging(t.Context(), w.sessions, "m")
+			s, err := jobrecord.JudgeState(t.Context(), w.sessions, "m")
 			must(t, err)
 			if s == nil {
 				return ""
@@ -129,7 +129,7 @@ func TestJudgeWithoutTheStore(t *testing.T) {
 		judges := func(want, when string) {
 			t.Helper()
 			retry.Sleep(t.Context(), 4*scanEvery)
-			if s, err := jobrecord.Judging(t.Context(), w.sessions, "m"); err != nil || s == nil || s.Judge.ID != want {
+			if s, err := jobrecord.JudgeState(t.Context(), w.sessions, "m"); err != nil || s == nil || s.Judge.ID != want {
 				t.Fatalf("%s: %+v judges, want %s: %v", when, s, want, err)
 			}
 		}

@@ -70,7 +70,7 @@ func (j *Judge) Newest(ctx context.Context, model string, n int, evidence bool) 
 	if n > 0 && len(numbers) >= n {
 		numbers = numbers[len(numbers)-n:]
 	} else {
-		past, err := registry.History(ctx, j.cfg.Bucket, model)
+		past, err := registry.ReadVersionSummaries(ctx, j.cfg.Bucket, model)
 		if err != nil {
 			return nil, err
 		}
@@ -92,14 +92,14 @@ func (j *Judge) Newest(ctx context.Context, model string, n int, evidence bool) 
 	return out, err
 }
 
-func ofPast(p registry.Past) VersionStatus {
+func ofPast(p registry.VersionSummary) VersionStatus {
 	return VersionStatus{Version: p.Version, Decision: p.Decision, Withdrawn: p.Withdrawn, Reason: p.Reason, By: p.By}
 }
 
 // versions returns the status of the given versions. newest is true if the last of them is the model's newest.
 func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evidence, newest bool) ([]VersionStatus, error) {
 	b := j.cfg.Bucket
-	champs, err := registry.Champions(b, model)
+	champs, err := registry.ChampionChain(b, model)
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evi
 		return nil, err
 	}
 	// errors are ignored, because the stored part of the status does not need the lease
-	judging, _ := jobrecord.Judging(ctx, j.cfg.Sessions, model)
+	judging, _ := jobrecord.JudgeState(ctx, j.cfg.Sessions, model)
 	var out []VersionStatus
 	for _, n := range numbers {
 		v, err := registry.ReadVersionRecord(ctx, b, model, n)
@@ -135,7 +135,7 @@ func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evi
 			s.Waits = judging.Waits[n]
 		}
 		if judging != nil {
-			s.follow(judging)
+			s.addLiveQuality(judging)
 		}
 		out = append(out, s)
 	}
@@ -149,7 +149,7 @@ func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evi
 	if judging != nil {
 		out[at].Served = judging.Served
 	}
-	out[at].Served, err = registry.Served(ctx, b, model, serves, out[at].Served)
+	out[at].Served, err = registry.ReadServingLoss(ctx, b, model, serves, out[at].Served)
 	if s := out[at].Served; s != nil && !s.Regression { // earlier releases did not store this field
 		m, err := snapshot.ReadVersionManifest(ctx, b, model, out[at].Number)
 		s.Regression = err == nil && m.Spec.Label.Type == tidemill.Regression
@@ -157,8 +157,8 @@ func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evi
 	return out, err
 }
 
-// follow adds the judge's current measurements to the status of an imported or labelled version.
-func (s *VersionStatus) follow(judging *wire.Judging) {
+// addLiveQuality adds the judge's current measurements to the status of an imported or labelled version.
+func (s *VersionStatus) addLiveQuality(judging *wire.JudgeStatus) {
 	for _, c := range judging.Contenders {
 		if c.Followed() && c.Version == s.Number {
 			s.Recent = c.Recent
@@ -181,7 +181,7 @@ func (j *Judge) Explain(ctx context.Context, model string, version int64) (Expla
 		return Explanation{}, err
 	}
 	if version == 0 {
-		champs, err := registry.Champions(b, model)
+		champs, err := registry.ChampionChain(b, model)
 		if err != nil {
 			return Explanation{}, err
 		}
@@ -198,7 +198,7 @@ func (j *Judge) Explain(ctx context.Context, model string, version int64) (Expla
 		version = c.Version
 	}
 	if !slices.Contains(numbers, version) {
-		past, err := registry.History(ctx, b, model)
+		past, err := registry.ReadVersionSummaries(ctx, b, model)
 		if err != nil {
 			return Explanation{}, err
 		}
@@ -223,7 +223,7 @@ func (j *Judge) Explain(ctx context.Context, model string, version int64) (Expla
 	for i := range e.Decisions {
 		e.Decisions[i].Line, e.Decisions[i].Served = nil, nil // only the judge needs these fields
 	}
-	if e.Champion, err = registry.Crowned(ctx, b, model, version); err != nil {
+	if e.Champion, err = registry.LastPromotion(ctx, b, model, version); err != nil {
 		return e, err
 	}
 	if a, err := j.record(ctx, e.Job); err == nil && a.Lineage == e.Lineage {
@@ -231,7 +231,7 @@ func (j *Judge) Explain(ctx context.Context, model string, version int64) (Expla
 	}
 	if m, err := snapshot.ReadVersionManifest(ctx, b, model, version); err == nil {
 		e.Spec = j.withPipes(ctx, m)
-	} else if !retry.Lost(err) {
+	} else if !retry.IsDataLoss(err) {
 		return e, err
 	}
 	return e, nil

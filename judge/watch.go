@@ -31,7 +31,7 @@ func (j *Judge) Watch(ctx context.Context, model string, f func(*State) error) e
 	if err := snapshot.CheckName("model", model); err != nil {
 		return err
 	}
-	champions, err := registry.Champions(j.cfg.Bucket, model)
+	champions, err := registry.ChampionChain(j.cfg.Bucket, model)
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (j *Judge) state(ctx context.Context, champions *snapshot.Chain, model stri
 		return nil, err
 	}
 	st := &State{Serves: serves}
-	s, err := jobrecord.Judging(ctx, j.cfg.Sessions, model)
+	s, err := jobrecord.JudgeState(ctx, j.cfg.Sessions, model)
 	if err == nil && s != nil {
 		st.Live, st.Trouble = s.Live, s.Watch
 		if len(s.Waits) > 0 {

@@ -15,8 +15,8 @@
 //	lane.go     one partition: read, transform, append
 //	query.go    the transformation of rows
 //	windowed.go windowed aggregates as of the lane's position in the log
-//	score.go    predictions by the serving version
-//	repeats.go  drops rows whose id has come before
-//	labels.go   delayed labels from another topic
-//	waiting.go  the disk space used while waiting for labels
+//	champions.go    predictions by the serving version
+//	dedup.go  drops rows whose id has come before
+//	label_join.go   delayed labels from another topic
+//	waiting_size.go  the disk space used while waiting for labels
 package pipe

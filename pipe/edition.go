@@ -17,10 +17,10 @@ func (s *submission) lowerRules(ctx context.Context) (err error) {
 	if s.oldest, err = jobrecord.OldestMembers(ctx, s.t.cfg.Sessions); err != nil {
 		return err
 	}
-	if s.oldest.Lack(edition.PipeEditions) {
+	if s.oldest.LacksCapability(edition.PipeEditions) {
 		s.oldest.Rules = edition.PipeEditions.Since()
 	}
-	s.doc.Within(s.oldest.Rules)
+	s.doc.CapEdition(s.oldest.Rules)
 	if !edition.PipeEditions.In(s.doc.Spec.Rules) { // the pipe of a model with an earlier edition
 		s.doc.Spec.Rules = edition.PipeEditions.Since()
 	}
@@ -32,12 +32,12 @@ func (s *submission) lowerRules(ctx context.Context) (err error) {
 func (s *submission) checkRules() error {
 	rules, older := s.rec.Reads.Rules, strings.Join(s.oldest.Members, ", ")
 	switch {
-	case !s.oldest.Know(rules):
+	case !s.oldest.KnowsEdition(rules):
 		return tidemill.Invalid("pipe %s has rules: %d, which the older programs on %s do not know", "upgrade these nodes first, or fill another topic", s.rec.Name, rules, older)
 	case s.rec.Qualify != "" && !edition.Anomalies.In(rules):
-		return s.stmt.Wrong(sql.AtQualify, fmt.Sprintf("QUALIFY needs rules: %d, and the pipe has rules: %d", edition.Anomalies.Since(), rules),
+		return s.stmt.ErrorAt(sql.AtQualify, fmt.Sprintf("QUALIFY needs rules: %d, and the pipe has rules: %d", edition.Anomalies.Since(), rules),
 			"upgrade all nodes, and fill a new topic without the option rules")
-	case !s.continues && !s.doc.Says("rules") && !s.oldest.Know(tidemill.RulesNow):
+	case !s.continues && !s.doc.SetsKey("rules") && !s.oldest.KnowsEdition(tidemill.RulesNow):
 		s.notes = append(s.notes, fmt.Sprintf("the pipe gets rules: %d instead of %d, because older programs run on %s", rules, tidemill.RulesNow, older))
 	}
 	if r := &s.rec.Reads; r.Labels != nil && r.Time.Zone != "" && !edition.LocalTimes.In(rules) {

@@ -125,7 +125,7 @@ func TestLagOfOldAndNewPipes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := New(w.cfg).change(t.Context(), "old", func(rec *Record) error { *rec = Record{}; return json.Unmarshal(value, rec) }); err != nil {
+	if err := New(w.cfg).updateRecord(t.Context(), "old", func(rec *Record) error { *rec = Record{}; return json.Unmarshal(value, rec) }); err != nil {
 		t.Fatal(err)
 	}
 	p, _ := w.join("a")
@@ -147,7 +147,7 @@ func TestSilenceOfFormat1(t *testing.T) {
 	for with, want := range map[string]time.Duration{"": 0, "WITH (labels.silence = '1d')": 24 * time.Hour} {
 		rec := Record{Format: 1, Reads: Reads{Labels: &Labels{Silence: 24 * time.Hour}}}
 		rec.SQL = "INSERT INTO out " + with + " SELECT EXISTS (SELECT 1 FROM labels l WHERE " + inWindow + ") AS label FROM events e"
-		if got := rec.silence(); got != want {
+		if got := rec.labelSilence(); got != want {
 			t.Errorf("%q: %v, want %v", with, got, want)
 		}
 	}

@@ -36,7 +36,7 @@ type lane struct {
 	todo        core.Effect
 	reader      source.Reader
 	held        *tidemill.Batch     // batch that was read but not yet transformed
-	labels      settled             // labels of the held batch, once the join has decided them
+	labels      joinResult          // labels of the held batch, once the join has decided them
 	rest        *tidemill.Batch     // rows that follow the held batch and whose labels are not final yet
 	joiner      *labelJoiner        // label join; nil if the pipe has no delayed labels
 	parts       []arrow.RecordBatch // parts of the chunk that is being appended
@@ -45,18 +45,18 @@ type lane struct {
 	leftOut     map[string]int64    // unwritten rows of the current chunk, by reason; nil once reported
 	// remainder describes the last rows of the partition that stay unread because their labels are not known when the
 	// pipe reaches its end offset. It is nil until a row cannot be written.
-	remainder *remainder
+	remainder *unwritableTail
 	appended  time.Time // time at which the newest row read was appended to the source
 
 	// moved is called with the numbers of source rows processed and target rows written. It may be nil.
 	moved func(l *lane, read, written int64)
 }
 
-// begin determines the offset at which the partition resumes, and returns the number of rows that the source dropped
+// findResumeOffset determines the offset at which the partition resumes, and returns the number of rows that the source dropped
 // before they were read. The argument first is the oldest offset that the source still holds. The argument noted is the
 // checkpoint from the pipe's record. It must be read before this call, so that the target already has every append that
 // it covers.
-func (l *lane) begin(ctx context.Context, first, noted, end int64) (gone int64, err error) {
+func (l *lane) findResumeOffset(ctx context.Context, first, noted, end int64) (gone int64, err error) {
 	cfg := core.Config{Noted: noted, End: end}
 	if o := l.q.spec.Stream.Offsets; l.p < len(o) {
 		cfg.Begin = o[l.p]
@@ -64,7 +64,7 @@ func (l *lane) begin(ctx context.Context, first, noted, end int64) (gone int64, 
 	cfg.Last = slices.Repeat([]int64{core.Never}, l.q.rec.Fills.Partitions)
 	for t := range cfg.Last {
 		if l.q.dealer != nil || t == l.target() {
-			if cfg.Last[t], err = l.last(ctx, t); err != nil {
+			if cfg.Last[t], err = l.lastAppendedOffset(ctx, t); err != nil {
 				return 0, err
 			}
 		}
@@ -84,10 +84,10 @@ func (l *lane) begin(ctx context.Context, first, noted, end int64) (gone int64, 
 // target returns the target partition for this source partition's rows if the pipe has no partitioning key.
 func (l *lane) target() int { return l.p % l.q.rec.Fills.Partitions }
 
-// last returns the source offset recorded in the key of this source partition's last append to a target partition, or 0
+// lastAppendedOffset returns the source offset recorded in the key of this source partition's last append to a target partition, or 0
 // if there is no such append.
-func (l *lane) last(ctx context.Context, target int) (int64, error) {
-	key, err := l.into.LastKey(ctx, target, l.q.rec.prefix(l.p))
+func (l *lane) lastAppendedOffset(ctx context.Context, target int) (int64, error) {
+	key, err := l.into.LastKey(ctx, target, l.q.rec.appendKeyPrefix(l.p))
 	if err != nil || key == "" {
 		return 0, err
 	}
@@ -175,23 +175,23 @@ func (l *lane) fetch(ctx context.Context) (core.Event, error) {
 		}
 	}
 	l.held.Rows.Release()
-	l.labels = settled{}
+	l.labels = joinResult{}
 	l.held, l.versions, l.notNumbers, l.leftOut, l.appended = nil, m.versions, m.notNumbers, m.leftOut, l.held.Appended
 	return ev, nil
 }
 
 // awaitLabels blocks until the join has decided the first rows of l.held, and moves the undecided rows to l.rest.
-func (l *lane) awaitLabels(ctx context.Context) (out settled, err error) {
+func (l *lane) awaitLabels(ctx context.Context) (out joinResult, err error) {
 	all := *l.held
 	if l.joiner == nil || all.Rows.NumRows() == 0 {
 		return out, nil
 	}
-	if out, err = l.joiner.settle(ctx, l.p, all); err != nil {
+	if out, err = l.joiner.awaitJoinResult(ctx, l.p, all); err != nil {
 		return out, err
 	}
 	n := len(out.verdicts)
 	if l.joiner.bounded && l.remainder == nil && slices.ContainsFunc(out.verdicts, func(v join.Verdict) bool { return v != join.Write }) {
-		r, err := l.joiner.remainder(ctx, l.p, all.Range.First, l.q.rec.Reads.End[l.p], l.transformer.where.Excluded)
+		r, err := l.joiner.findUnwritableTail(ctx, l.p, all.Range.First, l.q.rec.Reads.End[l.p], l.transformer.where.Excluded)
 		if err != nil {
 			return out, err
 		}
@@ -217,7 +217,7 @@ func (l *lane) awaitLabels(ctx context.Context) (out settled, err error) {
 func (l *lane) splitParts(m output) (parts []core.Part, err error) {
 	targets := make([][]int, l.q.rec.Fills.Partitions)
 	if l.q.dealer != nil {
-		targets = l.q.dealer.Deal(m.rows)
+		targets = l.q.dealer.PartitionRows(m.rows)
 	} else {
 		for i := range m.offsets {
 			targets[l.target()] = append(targets[l.target()], i)
@@ -251,10 +251,10 @@ func (l *lane) append(ctx context.Context) (core.Event, error) {
 	part, do := l.parts[l.todo.Part], l.todo
 	rest := part.NewSlice(int64(do.Skip), part.NumRows())
 	defer rest.Release()
-	key := source.Key{Prefix: l.q.rec.prefix(l.p), After: do.After, Number: do.Next}
+	key := source.Key{Prefix: l.q.rec.appendKeyPrefix(l.p), After: do.After, Number: do.Next}
 	_, err := l.into.Append(ctx, do.Target, rest, key.String())
 	if errors.Is(err, tidemill.ErrInvalid) && !rows.Same(rest.Schema(), l.q.schema) { // an integer column may have been widened to decimals
-		if err = l.widen(ctx, rest.Schema()); err == nil {
+		if err = l.widenTargetColumns(ctx, rest.Schema()); err == nil {
 			_, err = l.into.Append(ctx, do.Target, rest, key.String())
 		}
 	}
@@ -265,7 +265,7 @@ func (l *lane) append(ctx context.Context) (core.Event, error) {
 		}
 		return core.Event{Kind: core.Appended}, nil
 	case errors.Is(err, tidemill.ErrConflict), errors.Is(err, tidemill.ErrExists):
-		n, lerr := l.last(ctx, do.Target)
+		n, lerr := l.lastAppendedOffset(ctx, do.Target)
 		if lerr == nil && n == do.After { // no other process appended: the target's last key is not up to date yet
 			return core.Event{}, fmt.Errorf("%w: %w", tidemill.ErrUnavailable, err)
 		}
@@ -274,15 +274,15 @@ func (l *lane) append(ctx context.Context) (core.Event, error) {
 	return core.Event{}, err
 }
 
-// widen changes the types of the target's columns to those in schema, where these are wider.
-func (l *lane) widen(ctx context.Context, schema *arrow.Schema) error {
+// widenTargetColumns changes the types of the target's columns to those in schema, where these are wider.
+func (l *lane) widenTargetColumns(ctx context.Context, schema *arrow.Schema) error {
 	info, err := l.into.Info(ctx)
 	if err != nil {
 		return err
 	}
 	fields := info.Schema.Fields()
 	for i, f := range fields {
-		if at := schema.FieldIndices(f.Name); len(at) > 0 && rows.Widens(f.Type, schema.Field(at[0]).Type) {
+		if at := schema.FieldIndices(f.Name); len(at) > 0 && rows.CanWiden(f.Type, schema.Field(at[0]).Type) {
 			fields[i].Type = schema.Field(at[0]).Type
 		}
 	}

@@ -31,7 +31,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	goleak.VerifyTestMain(m)
 }
 
@@ -92,7 +92,7 @@ func (w *world) submit(statement string) *Record {
 // setChampion makes version n the serving version of a model.
 func (w *world) setChampion(model string, n int64) {
 	w.Helper()
-	chain, err := registry.Champions(w.store, model)
+	chain, err := registry.ChampionChain(w.store, model)
 	if err != nil {
 		w.Fatal(err)
 	}
@@ -155,7 +155,7 @@ func (f *faulty) Append(ctx context.Context, p int, rows arrow.RecordBatch, key 
 // owner is a process that runs a partition of a pipe.
 type owner struct {
 	lane  *lane
-	score *champions
+	score *championCache
 }
 
 // Several owners run at once and are killed at random steps, while responses are lost, the topic fills up, the champion
@@ -218,10 +218,10 @@ func once(t *testing.T, r *rand.Rand, files []*snapshot.VersionFiles) (written, 
 		if err != nil {
 			t.Fatal(err)
 		}
-		o := &owner{score: &champions{store: w.store, log: w.cfg.Logger, slots: map[string]*championSlot{}}}
-		o.score.join("m")
+		o := &owner{score: &championCache{store: w.store, log: w.cfg.Logger, slots: map[string]*championSlot{}}}
+		o.score.addUser("m")
 		o.lane = &lane{q: q, p: p, from: from, into: &faulty{Topic: into, r: r, faultsOff: &calm}, transformer: newTransformer(q, p, parts, from, o.score, &snapshotWindows{store: w.store}), chunk: 1 + r.IntN(30)}
-		if _, err := o.lane.begin(t.Context(), 0, noted[p], -1); err != nil {
+		if _, err := o.lane.findResumeOffset(t.Context(), 0, noted[p], -1); err != nil {
 			t.Fatal(err)
 		}
 		return o
@@ -229,7 +229,7 @@ func once(t *testing.T, r *rand.Rand, files []*snapshot.VersionFiles) (written, 
 	end := func(o *owner) {
 		failures += o.lane.into.(*faulty).fails
 		o.lane.close()
-		o.score.leave("m")
+		o.score.removeUser("m")
 	}
 	var owners []*owner
 	for p := range parts {
@@ -307,7 +307,7 @@ func compare(t *testing.T, w *world, rec *Record, logs [][]arrow.RecordBatch, fi
 	}
 	for p, log := range logs {
 		all[p] = map[int64]row{}
-		pages := plan.Pages()
+		pages := plan.NewPages()
 		for _, b := range log {
 			for i := range int(b.NumRows()) {
 				price, city := b.Column(0).(*array.Float64).Value(i), b.Column(2).(*array.String).Value(i)

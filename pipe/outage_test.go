@@ -107,7 +107,7 @@ func (w *world) process(rec *Record, chunk int) *process {
 		if rec.Reads.End != nil {
 			end = rec.Reads.End[p]
 		}
-		if _, err := l.begin(w.Context(), 0, at, end); err != nil {
+		if _, err := l.findResumeOffset(w.Context(), 0, at, end); err != nil {
 			w.Fatal(err)
 		}
 		x.lanes = append(x.lanes, l)

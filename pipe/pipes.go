@@ -36,7 +36,7 @@ type Config struct {
 	Logger *slog.Logger
 	Events Events
 	// Isolator runs engines that may crash their process. If it is nil, all engines run in this process.
-	Isolator engine.Isolator
+	Isolator engine.IsolatedCompiler
 	// Tables shares large tables with the other roles of the process; nil shares them only among the pipes.
 	Tables *snapshot.Cache
 	// Note stores an event in a pipe's history, which users can list. If it is nil, events are only logged.
@@ -55,7 +55,7 @@ type Events struct {
 type Pipes struct {
 	cfg   Config
 	log   *slog.Logger
-	score *champions
+	score *championCache
 
 	notes sync.WaitGroup
 	// These fields belong to the goroutine that calls Run.
@@ -77,7 +77,7 @@ type pipeState struct {
 // New returns a Pipes. No pipe runs until Run is called.
 func New(cfg Config) *Pipes {
 	return &Pipes{
-		cfg: cfg, log: cfg.Logger, score: &champions{store: cfg.Bucket, source: cfg.Source, tables: cmp.Or(cfg.Tables, new(snapshot.Cache)), isolator: cfg.Isolator, log: cfg.Logger, slots: map[string]*championSlot{}},
+		cfg: cfg, log: cfg.Logger, score: &championCache{store: cfg.Bucket, source: cfg.Source, tables: cmp.Or(cfg.Tables, new(snapshot.Cache)), isolator: cfg.Isolator, log: cfg.Logger, slots: map[string]*championSlot{}},
 		pipes: map[string]*pipeState{}, members: jobrecord.Roster{}, ended: make(chan string),
 	}
 }
@@ -122,7 +122,7 @@ func (t *Pipes) Run(ctx context.Context) error {
 				return nil
 			}
 			if name = t.pipeName(e); name != "" {
-				var s wire.Piping
+				var s wire.PipeLease
 				if !e.Deleted && json.Unmarshal(e.Value, &s) != nil {
 					continue
 				}
@@ -193,7 +193,7 @@ func (t *Pipes) applyRecord(name string, e lease.Entry) {
 func (t *Pipes) reconcile(ctx context.Context, runs *sync.WaitGroup, name string) {
 	k := t.pipes[name]
 	want := ""
-	if k.rec != nil && k.rec.State == tidemill.JobRunning && !t.members.Yields(t.cfg.Member.ID) {
+	if k.rec != nil && k.rec.State == tidemill.JobRunning && !t.members.ShouldYieldWork(t.cfg.Member.ID) {
 		want = k.rec.Lineage
 	}
 	switch {
@@ -227,7 +227,7 @@ func (t *Pipes) removeOrphanedLease(ctx context.Context, name string, k *pipeSta
 	// Check the store, because the holder may have joined since the last membership update.
 	if _, err := t.cfg.Sessions.Get(ctx, wire.MemberPrefix+k.holder); errors.Is(err, tidemill.ErrNotFound) {
 		// the watch reports a successful deletion; after a failure the next periodic check retries
-		_ = t.cfg.Sessions.Delete(ctx, key(name), k.at)
+		_ = t.cfg.Sessions.Delete(ctx, recordKey(name), k.at)
 	}
 }
 
@@ -248,7 +248,7 @@ func (t *Pipes) logEvent(pipe, kind, what string) {
 
 // read returns the record of a pipe and its revision.
 func (t *Pipes) read(ctx context.Context, name string) (*Record, uint64, error) {
-	e, err := t.cfg.Records.Get(ctx, key(name))
+	e, err := t.cfg.Records.Get(ctx, recordKey(name))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -256,8 +256,8 @@ func (t *Pipes) read(ctx context.Context, name string) (*Record, uint64, error) 
 	return rec, e.Revision, err
 }
 
-// change updates a record by compare-and-set, and retries if another process updated it first.
-func (t *Pipes) change(ctx context.Context, name string, f func(*Record) error) error {
+// updateRecord updates a record by compare-and-set, and retries if another process updated it first.
+func (t *Pipes) updateRecord(ctx context.Context, name string, f func(*Record) error) error {
 	for {
 		rec, revision, err := t.read(ctx, name)
 		if err != nil {
@@ -270,7 +270,7 @@ func (t *Pipes) change(ctx context.Context, name string, f func(*Record) error) 
 		if err != nil {
 			return err
 		}
-		if _, err = t.cfg.Records.Update(ctx, key(name), value, revision); !errors.Is(err, tidemill.ErrConflict) {
+		if _, err = t.cfg.Records.Update(ctx, recordKey(name), value, revision); !errors.Is(err, tidemill.ErrConflict) {
 			return err
 		}
 	}
@@ -309,7 +309,7 @@ func (t *Pipes) Get(ctx context.Context, name string) (wire.PipeStatus, error) {
 	if err != nil {
 		return wire.PipeStatus{}, err
 	}
-	e, err := t.cfg.Sessions.Get(ctx, key(name))
+	e, err := t.cfg.Sessions.Get(ctx, recordKey(name))
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return statusOf(rec, nil), nil
 	}
@@ -323,7 +323,7 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 		Cut: rec.Cut, Written: rec.Written, NotNumbers: rec.NotNumbers, Submitted: rec.Submitted, Settles: rec.Reads.Labels != nil && rec.Reads.Where == "" && rec.Qualify == "" && rec.Reads.Stream.Kafka == nil && rec.Reads.Dedup == nil,
 		LeftOut: maxCounts(rec.LeftOut, nil),
 	}
-	st.Step, st.Unknown = rec.step()
+	st.Step, st.Unknown = rec.pipeStep()
 	st.Qualifies = rec.Qualify != ""
 	if l := rec.Reads.Labels; l != nil {
 		st.Labels, st.Within = l.Topic, l.Within
@@ -331,7 +331,7 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 			st.TimeColumn = rec.Select[i].Name
 		}
 	}
-	var s wire.Piping
+	var s wire.PipeLease
 	if held != nil && json.Unmarshal(held.Value, &s) == nil && s.Lineage == rec.Lineage && !tidemill.JobOver(rec.State) {
 		st.Cut, st.Written = st.Cut.Max(s.Cut), max(st.Written, s.Written)
 		st.Member, st.Trouble, st.Versions, st.Lag = s.Member.ID, s.Trouble, s.Versions, s.Lag
@@ -353,7 +353,7 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 // set to running. The process that runs the pipe sees the change in the record.
 func (t *Pipes) Set(ctx context.Context, name, state, reason string) error {
 	was := ""
-	err := t.change(ctx, name, func(rec *Record) error {
+	err := t.updateRecord(ctx, name, func(rec *Record) error {
 		if rec.State == tidemill.JobFailed && state == tidemill.JobRunning {
 			if err := t.prepareResume(ctx, rec); err != nil {
 				return fmt.Errorf("pipe %s cannot be resumed: %w", name, err)
@@ -371,9 +371,9 @@ func (t *Pipes) Set(ctx context.Context, name, state, reason string) error {
 	return err
 }
 
-// release reports an ended pipe's final position to the source, and stops retaining rows and labels for it. It is
+// releaseRetention reports an ended pipe's final position to the source, and stops retaining rows and labels for it. It is
 // called by the process that ran the pipe last, and again when the pipe is deleted.
-func (t *Pipes) release(ctx context.Context, rec *Record) {
+func (t *Pipes) releaseRetention(ctx context.Context, rec *Record) {
 	topic, err := source.OpenSpec(ctx, t.cfg.Source, &rec.Reads.Stream)
 	if err == nil {
 		err = source.Release(ctx, topic, rec.Name, rec.Reads.Identity, rec.Cut)
@@ -403,8 +403,8 @@ func (t *Pipes) Delete(ctx context.Context, name string, dry bool) error {
 		if dry {
 			return nil
 		}
-		t.release(ctx, rec)
-		err = t.cfg.Records.Delete(ctx, key(name), revision)
+		t.releaseRetention(ctx, rec)
+		err = t.cfg.Records.Delete(ctx, recordKey(name), revision)
 		if !errors.Is(err, tidemill.ErrConflict) { // a conflict means that the pipe's last owner has just written a checkpoint, so retry
 			return err
 		}

@@ -193,7 +193,7 @@ func TestOrphan(t *testing.T) {
 	w := newWorld(t)
 	w.fill(1, 100)
 	w.submit("INSERT INTO copy WITH (train.until_end = TRUE) SELECT n FROM m")
-	if _, err := w.cfg.Sessions.Lasting(time.Hour).Create(t.Context(), key("copy"), []byte(`{"member":{"id":"dead"}}`)); err != nil {
+	if _, err := w.cfg.Sessions.Lasting(time.Hour).Create(t.Context(), recordKey("copy"), []byte(`{"member":{"id":"dead"}}`)); err != nil {
 		t.Fatal(err)
 	}
 	p, _ := w.join("a")
@@ -365,7 +365,7 @@ func TestScoresOddRows(t *testing.T) {
 		st, err := p.Get(t.Context(), "scored")
 		return err == nil && strings.Contains(st.Trouble, "no version of model m serves yet")
 	})
-	chain, err := registry.Champions(w.store, "m")
+	chain, err := registry.ChampionChain(w.store, "m")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -391,7 +391,7 @@ func TestScoresOddRows(t *testing.T) {
 	if risk.Value(0) != 0.25 || risk.IsValid(1) || risk.Value(2) != 0.25 || version.Value(0) != 0 {
 		t.Errorf("%v by version %v", risk, version)
 	}
-	lists := column([]float32{0.1, 0.9, 0.2, 0.8}, 0, 2, 3, []feature.BadRow{{Row: 1}}, arrow.FixedSizeListOf(2, arrow.PrimitiveTypes.Float32))
+	lists := predictionColumn([]float32{0.1, 0.9, 0.2, 0.8}, 0, 2, 3, []feature.BadRow{{Row: 1}}, arrow.FixedSizeListOf(2, arrow.PrimitiveTypes.Float32))
 	if got := fmt.Sprint(lists); got != "[[0.1 0.9] (null) [0.2 0.8]]" {
 		t.Error("of several classes:", got)
 	}

@@ -33,13 +33,13 @@ func (s *submission) checkQualify(selected *arrow.Schema) error {
 		return nil
 	}
 	if problems := expr.Problems(s.rec.qualifySpec(), qualifySchema(selected, s.info.Schema)); len(problems) > 0 {
-		return s.stmt.Wrong(sql.AtQualify, problems[0].What, problems[0].Remedy)
+		return s.stmt.ErrorAt(sql.AtQualify, problems[0].What, problems[0].Remedy)
 	}
 	return nil
 }
 
-// qualified removes from m the rows for which QUALIFY is not true. They were computed from the rows kept of source.
-func (h *transformer) qualified(m *output, source arrow.RecordBatch, kept []int) error {
+// applyQualify removes from m the rows for which QUALIFY is not true. They were computed from the rows kept of source.
+func (h *transformer) applyQualify(m *output, source arrow.RecordBatch, kept []int) error {
 	selected := m.rows
 	defer selected.Release()
 	m.rows = nil

@@ -33,7 +33,7 @@ type query struct {
 	input    *arrow.Schema  // schema of the source topic at submit
 	schema   *arrow.Schema  // schema of the output rows
 	models   []string       // distinct names of the models that score rows
-	dealer   *produce.Dealer
+	dealer   *produce.Partitioner
 }
 
 // compile compiles the statement of a record into a query.
@@ -47,10 +47,10 @@ func compile(rec *Record) (*query, error) {
 	if q.schema, err = rows.DecodeSchema(rec.Fills.Schema); err != nil {
 		return nil, err
 	}
-	if q.computed, err = expr.Of(q.spec, topic); err != nil {
+	if q.computed, err = expr.CompileSpec(q.spec, topic); err != nil {
 		return nil, err
 	}
-	if q.qualify, err = expr.Of(rec.qualifySpec(), qualifySchema(q.schema, topic)); err != nil {
+	if q.qualify, err = expr.CompileSpec(rec.qualifySpec(), qualifySchema(q.schema, topic)); err != nil {
 		return nil, err
 	}
 	if q.spec.Remembers() {
@@ -82,9 +82,9 @@ type transformer struct {
 	p, partitions  int // index of the source partition, and number of source partitions
 	topic          source.Topic
 	first          func(ctx context.Context) (int64, error) // returns the oldest offset that the partition still holds
-	score          *champions
+	score          *championCache
 	snapshots      *snapshotWindows
-	where, qualify *expr.Maker
+	where, qualify *expr.ColumnEvaluator
 	own            *windowState           // state of the statement's windows, or of its repeat detection if it has no windows; nil until loaded
 	models         map[string]*modelState // state of each scoring model, by name
 }
@@ -93,14 +93,14 @@ type transformer struct {
 type modelState struct {
 	v          *version // the version that the scorer was made for; no reference is held between batches
 	scorer     *predict.Scorer
-	times      *evaluator.Times // converts the source's times to those of the model's topic
-	plan       *windowed.Plan   // the version's windows that are computed from the source; may be nil
+	times      *evaluator.TimeConverter // converts the source's times to those of the model's topic
+	plan       *windowed.Plan           // the version's windows that are computed from the source; may be nil
 	windows    *windowState
 	windowsKey string // identifies the aggregate definitions for which the window state was built
 	columns    []arrow.Array
 }
 
-func newTransformer(q *query, p, of int, topic source.Topic, score *champions, past *snapshotWindows) *transformer {
+func newTransformer(q *query, p, of int, topic source.Topic, score *championCache, past *snapshotWindows) *transformer {
 	h := &transformer{q: q, p: p, partitions: of, topic: topic, score: score, snapshots: past, where: q.computed.NewMaker(), qualify: q.qualify.NewMaker(), models: map[string]*modelState{}}
 	h.first = func(ctx context.Context) (int64, error) {
 		info, err := topic.Info(ctx)
@@ -123,7 +123,7 @@ type output struct {
 
 // transform computes the output rows for b. The caller keeps ownership of b, and may pass the same batch again. labels
 // is empty for a pipe without a label join.
-func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels settled) (m output, err error) {
+func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels joinResult) (m output, err error) {
 	if b.Rows.NumRows() == 0 { // the batch covers only a gap in the offsets
 		for _, x := range h.models {
 			x.windows.skip(b.Range)
@@ -137,7 +137,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels se
 			v.release()
 		}
 		for _, x := range h.models {
-			release(x.columns)
+			releaseArrays(x.columns)
 			x.columns = nil
 			if err != nil {
 				x.windows = nil // the state may already include part of the failed batch
@@ -155,11 +155,11 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels se
 		}
 		pinned[name], m.versions[name] = v, v.number
 	}
-	own, repeats, err := h.windows(ctx, b)
+	own, repeats, err := h.windowedColumns(ctx, b)
 	if err != nil {
 		return output{}, err
 	}
-	defer release(own)
+	defer releaseArrays(own)
 	for _, name := range h.q.models {
 		if err := h.advanceModel(ctx, name, pinned[name], b); err != nil {
 			return output{}, err
@@ -201,13 +201,13 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels se
 	}
 	m.rows, m.notNumbers, err = h.project(ctx, b.Rows, own, kept, m.offsets, results)
 	if err == nil && h.q.rec.Qualify != "" {
-		err = h.qualified(&m, b.Rows, kept)
+		err = h.applyQualify(&m, b.Rows, kept)
 	}
 	return m, err
 }
 
-// windows returns the statement's windowed columns for all rows of b, and the indices of the rows that are repeats.
-func (h *transformer) windows(ctx context.Context, b tidemill.Batch) (columns []arrow.Array, repeats []int, err error) {
+// windowedColumns returns the statement's windowed columns for all rows of b, and the indices of the rows that are repeats.
+func (h *transformer) windowedColumns(ctx context.Context, b tidemill.Batch) (columns []arrow.Array, repeats []int, err error) {
 	plan, without := h.q.windows, h.where.Excluded
 	if plan == nil {
 		plan, without = h.q.ids, noRows
@@ -216,19 +216,19 @@ func (h *transformer) windows(ctx context.Context, b tidemill.Batch) (columns []
 		return nil, nil, nil
 	}
 	if h.own == nil || h.own.next != b.Range.First {
-		if h.own, err = h.windowsAt(ctx, &windowState{plan: plan, without: without}, "", "", b.Range.First); err != nil {
+		if h.own, err = h.restoreWindowsAt(ctx, &windowState{plan: plan, without: without}, "", "", b.Range.First); err != nil {
 			return nil, nil, err
 		}
 	}
 	if plan == h.q.ids {
-		repeats, err = h.own.repeated(b)
+		repeats, err = h.own.findDuplicates(b)
 		return nil, repeats, err
 	}
-	columns, err = h.own.columns(b)
+	columns, err = h.own.addAndCompute(b)
 	return columns, h.own.repeats, err
 }
 
-func release(all []arrow.Array) {
+func releaseArrays(all []arrow.Array) {
 	for _, a := range all {
 		a.Release()
 	}
@@ -242,7 +242,7 @@ func (h *transformer) advanceModel(ctx context.Context, name string, v *version,
 		h.models[name] = x
 	}
 	if x.v != v {
-		plan := v.model.Memory()
+		plan := v.model.WindowPlan()
 		if followsLabels(v.model.Spec(), &h.q.spec.Stream) {
 			if _, plan, err = plan.Split(); err != nil {
 				return err
@@ -251,7 +251,7 @@ func (h *transformer) advanceModel(ctx context.Context, name string, v *version,
 		x.v, x.plan, x.scorer, x.times = v, plan, v.model.NewScorer(), evaluator.NewTimes(v.model.Spec(), v.model.Schema(), h.q.input)
 	}
 	plan := x.plan
-	if !plan.Aggregates() {
+	if !plan.HasAggregates() {
 		x.windows, x.windowsKey = nil, ""
 		return nil
 	}
@@ -267,47 +267,47 @@ func (h *transformer) advanceModel(ctx context.Context, name string, v *version,
 		if sameTopic(&v.model.Spec().Stream, &h.q.spec.Stream) {
 			job = v.model.Version().Job
 		}
-		if x.windows, err = h.windowsAt(ctx, &windowState{plan: plan, without: excluded, times: x.times}, v.windowsKey, job, b.Range.First); err != nil {
+		if x.windows, err = h.restoreWindowsAt(ctx, &windowState{plan: plan, without: excluded, times: x.times}, v.windowsKey, job, b.Range.First); err != nil {
 			return err
 		}
 		x.windowsKey = v.windowsKey
 	}
-	x.columns, err = x.windows.columns(b)
+	x.columns, err = x.windows.addAndCompute(b)
 	return err
 }
 
-// widest returns the plan with the longest window, or nil if neither the statement nor a model has windowed aggregates.
-func (h *transformer) widest() (w *windowed.Plan) {
+// longestWindowPlan returns the plan with the longest window, or nil if neither the statement nor a model has windowed aggregates.
+func (h *transformer) longestWindowPlan() (w *windowed.Plan) {
 	w = h.q.windows
 	for _, x := range h.models {
-		if x.windows != nil && (w == nil || x.windows.plan.Longest() > w.Longest()) {
+		if x.windows != nil && (w == nil || x.windows.plan.MaxLookback() > w.MaxLookback()) {
 			w = x.windows.plan
 		}
 	}
 	return w
 }
 
-// windowsAt fills m with the windowed aggregates of the rows before offset. It starts from a snapshot of job at or before
+// restoreWindowsAt fills m with the windowed aggregates of the rows before offset. It starts from a snapshot of job at or before
 // that offset if there is one, and otherwise rereads one window of rows.
-func (h *transformer) windowsAt(ctx context.Context, m *windowState, of, job string, offset int64) (*windowState, error) {
+func (h *transformer) restoreWindowsAt(ctx context.Context, m *windowState, of, job string, offset int64) (*windowState, error) {
 	first, err := h.first(ctx)
 	if err != nil {
 		return nil, err
 	}
 	plan := m.plan
 	if job != "" {
-		if m.pages, m.next, err = h.snapshots.take(ctx, of, job, plan, h.p, h.partitions, offset); err != nil {
+		if m.pages, m.next, err = h.snapshots.aggregatesBefore(ctx, of, job, plan, h.p, h.partitions, offset); err != nil {
 			return nil, err
 		}
 	}
 	if m.pages == nil || m.next < first {
-		m.pages = plan.Pages()
-		if m.next, err = follow.Of(h.topic, source.Info{}, h.q.spec).Back(ctx, plan, h.p, first, offset); err != nil {
+		m.pages = plan.NewPages()
+		if m.next, err = follow.NewLog(h.topic, source.Info{}, h.q.spec).BackfillStart(ctx, plan, h.p, first, offset); err != nil {
 			return nil, err
 		}
 	}
 	if plan == h.q.windows && h.q.ids != nil {
-		if m.ids, err = h.windowsAt(ctx, &windowState{plan: h.q.ids, without: noRows}, "", "", m.next); err != nil {
+		if m.ids, err = h.restoreWindowsAt(ctx, &windowState{plan: h.q.ids, without: noRows}, "", "", m.next); err != nil {
 			return nil, err
 		}
 	}
@@ -320,25 +320,25 @@ func (h *transformer) windowsAt(ctx context.Context, m *windowState, of, job str
 func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []arrow.Array, kept []int, offsets []int64, labels []float64) (arrow.RecordBatch, map[string]int64, error) {
 	var remembered []string
 	if h.q.windows != nil {
-		remembered = h.q.windows.Made()
+		remembered = h.q.windows.OutputColumnNames()
 	}
 	few, err := rows.Take(all, kept, nil)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer few.Release()
-	computed, odd, err := h.where.Made(few)
+	computed, odd, err := h.where.EvalAll(few)
 	if err != nil {
 		return nil, nil, err
 	}
-	defer release(computed)
+	defer releaseArrays(computed)
 	none := map[string]int64{}
 	for i, name := range h.q.computed.Names() {
 		if odd[i] > 0 {
 			none[name] = int64(odd[i])
 		}
 	}
-	answers := map[string]*scored{}
+	answers := map[string]*predictedRows{}
 	defer func() {
 		for _, a := range answers {
 			a.rows.Release()
@@ -346,17 +346,17 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []
 	}()
 	columns, schema := make([]arrow.Array, 0, len(h.q.rec.Select)), h.q.schema
 	var held []arrow.Array
-	defer func() { release(held) }()
+	defer func() { releaseArrays(held) }()
 	for i, it := range h.q.rec.Select {
 		t := h.q.schema.Field(i).Type
 		var a arrow.Array
 		switch {
 		case it.Label:
-			query := h.q.rec.Reads.query()
+			query := h.q.rec.Reads.labelJoinQuery()
 			a = query.Column(labels)
 			held = append(held, a)
 		case it.Version:
-			a = numbers(h.models[it.Model].v.number, len(kept))
+			a = constantInt64Array(h.models[it.Model].v.number, len(kept))
 			held = append(held, a)
 		case it.Model != "":
 			if answers[it.Model] == nil {
@@ -378,7 +378,7 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []
 			a = few.Column(at[0])
 		default:
 			if at := slices.Index(remembered, it.Name); at >= 0 {
-				if a, err = pick(own[at], kept); err != nil {
+				if a, err = takeValues(own[at], kept); err != nil {
 					return nil, nil, err
 				}
 				held = append(held, a)
@@ -386,7 +386,7 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []
 				a = computed[slices.Index(h.q.computed.Names(), it.Name)]
 			}
 		}
-		if key := h.q.dealer != nil && it.Name == h.q.rec.Fills.Key; rows.Widens(t, a.DataType()) && !key {
+		if key := h.q.dealer != nil && it.Name == h.q.rec.Fills.Key; rows.CanWiden(t, a.DataType()) && !key {
 			fields := schema.Fields()
 			fields[i].Type = a.DataType()
 			schema = arrow.NewSchema(fields, nil)
@@ -398,8 +398,8 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []
 	return array.NewRecordBatch(schema, columns, int64(len(kept))), none, nil
 }
 
-// pick returns the values of a column at the indices in kept.
-func pick(a arrow.Array, kept []int) (arrow.Array, error) {
+// takeValues returns the values of a column at the indices in kept.
+func takeValues(a arrow.Array, kept []int) (arrow.Array, error) {
 	one := array.NewRecordBatch(arrow.NewSchema([]arrow.Field{{Name: "a", Type: a.DataType(), Nullable: true}}, nil), []arrow.Array{a}, int64(a.Len()))
 	defer one.Release()
 	few, err := rows.Take(one, kept, nil)
@@ -411,7 +411,7 @@ func pick(a arrow.Array, kept []int) (arrow.Array, error) {
 	return few.Column(0), nil
 }
 
-func numbers(v int64, n int) arrow.Array {
+func constantInt64Array(v int64, n int) arrow.Array {
 	b := array.NewInt64Builder(memory.DefaultAllocator)
 	defer b.Release()
 	b.Reserve(n)
@@ -421,8 +421,8 @@ func numbers(v int64, n int) arrow.Array {
 	return b.NewArray()
 }
 
-// scored holds a model's predictions for some rows.
-type scored struct {
+// predictedRows holds a model's predictions for some rows.
+type predictedRows struct {
 	*modelState
 	n       int               // number of rows, including the bad ones
 	bad     []feature.BadRow  // the rows that the model rejects
@@ -432,14 +432,14 @@ type scored struct {
 
 // column returns the predictions as a column of type t, or the named output if output is not empty. Rows that the model
 // rejects get null. The caller releases the result.
-func (s *scored) column(output string, t arrow.DataType) (arrow.Array, error) {
+func (s *predictedRows) column(output string, t arrow.DataType) (arrow.Array, error) {
 	m := s.v.model
 	if output == "" {
 		list, several := t.(*arrow.FixedSizeListType)
 		if n := m.Outputs(); !several && n != 1 || several && int(list.Len()) != n && m.Spec().Label.MaxClasses == 0 {
 			return nil, tidemill.Invalid("version %d has %d outputs, which does not match the target column", "submit the pipe again, into another topic", m.Version().Number, n)
 		}
-		return column(s.answers, m.Spec().Label.Offset, m.Outputs(), s.n, s.bad, t), nil
+		return predictionColumn(s.answers, m.Spec().Label.Offset, m.Outputs(), s.n, s.bad, t), nil
 	}
 
 	scorer := s.scorer
@@ -454,7 +454,7 @@ func (s *scored) column(output string, t arrow.DataType) (arrow.Array, error) {
 		return good, err
 	}
 	null := array.MakeArrayOfNull(memory.DefaultAllocator, good.DataType(), 1)
-	defer release([]arrow.Array{good, null})
+	defer releaseArrays([]arrow.Array{good, null})
 	both, err := array.Concatenate([]arrow.Array{good, null}, memory.DefaultAllocator)
 	if err != nil {
 		return nil, err
@@ -467,11 +467,11 @@ func (s *scored) column(output string, t arrow.DataType) (arrow.Array, error) {
 			places[i], bad = good.Len(), bad[1:]
 		}
 	}
-	return pick(both, places)
+	return takeValues(both, places)
 }
 
 // predict scores the kept rows. The caller releases the result's rows.
-func (h *transformer) predict(ctx context.Context, x *modelState, few arrow.RecordBatch, kept []int, offsets []int64) (*scored, error) {
+func (h *transformer) predict(ctx context.Context, x *modelState, few arrow.RecordBatch, kept []int, offsets []int64) (*predictedRows, error) {
 	m := x.v.model
 	few, err := x.times.Convert(few)
 	if err != nil {
@@ -481,11 +481,11 @@ func (h *transformer) predict(ctx context.Context, x *modelState, few arrow.Reco
 	input := few
 	if x.windows != nil {
 		fields, columns := few.Schema().Fields(), slices.Clone(few.Columns())
-		for i, name := range x.windows.plan.Made() {
+		for i, name := range x.windows.plan.OutputColumnNames() {
 			if few.Schema().HasField(name) { // if the rows already have this column, their own values are used
 				continue
 			}
-			a, err := pick(x.columns[i], kept)
+			a, err := takeValues(x.columns[i], kept)
 			if err != nil {
 				return nil, err
 			}
@@ -504,8 +504,8 @@ func (h *transformer) predict(ctx context.Context, x *modelState, few arrow.Reco
 
 	input = h.withCounted(m, input, offsets)
 	defer input.Release()
-	out := &scored{modelState: x, n: int(few.NumRows()), bad: m.Features().Check(input, false)}
-	out.rows = feature.Drop(input, out.bad)
+	out := &predictedRows{modelState: x, n: int(few.NumRows()), bad: m.Features().Check(input, false)}
+	out.rows = feature.DropRows(input, out.bad)
 	if x.v.constant != nil {
 		out.answers = slices.Repeat(x.v.constant, int(out.rows.NumRows()))
 	} else if out.answers, err = x.scorer.Predict(nil, out.rows); err != nil {
@@ -515,8 +515,8 @@ func (h *transformer) predict(ctx context.Context, x *modelState, few arrow.Reco
 	return out, nil
 }
 
-// column builds the prediction column for n rows, with null for the bad rows. offset is the model's label.offset.
-func column(answers []float32, offset float64, outputs, n int, bad []feature.BadRow, t arrow.DataType) arrow.Array {
+// predictionColumn builds the prediction column for n rows, with null for the bad rows. offset is the model's label.offset.
+func predictionColumn(answers []float32, offset float64, outputs, n int, bad []feature.BadRow, t arrow.DataType) arrow.Array {
 	b := array.NewBuilder(memory.DefaultAllocator, t)
 	defer b.Release()
 	for i := range n {

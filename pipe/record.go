@@ -107,19 +107,19 @@ type Labels struct {
 	Default  *float64 `json:"default,omitempty"` // value that replaces a null result
 }
 
-// query returns the query of the pipe's label join.
-func (r *Reads) query() join.Query {
+// labelJoinQuery returns the query of the pipe's label join.
+func (r *Reads) labelJoinQuery() join.Query {
 	l := r.Labels
-	q := join.Query{Rules: r.Rules, Where: l.Where, Function: join.Function(l.Function), Value: l.Value}
+	q := join.Query{Rules: r.Rules, Where: l.Where, Function: join.LabelAggregate(l.Function), Value: l.Value}
 	if l.Default != nil {
 		q.Default, q.HasDefault = *l.Default, true
 	}
 	return q
 }
 
-// silence returns the labels.silence that the statement gives, or 0 if it gives none. Records of format 1 store one day
+// labelSilence returns the labels.silence that the statement gives, or 0 if it gives none. Records of format 1 store one day
 // in the latter case, so their statement is parsed again.
-func (r *Record) silence() time.Duration {
+func (r *Record) labelSilence() time.Duration {
 	if r.Format == 1 {
 		if stmt, err := sql.TranslatePipe([]byte(r.SQL), r.Name); err == nil {
 			return stmt.Silence
@@ -133,8 +133,8 @@ func (r *Reads) spec() *tidemill.Spec {
 	return &tidemill.Spec{Stream: r.Stream, Time: r.Time, Columns: r.Columns, Where: r.Where, Rules: r.Rules, Train: tidemill.TrainSpec{MaxRows: r.MaxRows}}
 }
 
-// step describes the columns that the pipe computes from its input alone. unknown lists its other columns.
-func (r *Record) step() (step tidemill.PipeStep, unknown []string) {
+// pipeStep describes the columns that the pipe computes from its input alone. unknown lists its other columns.
+func (r *Record) pipeStep() (step tidemill.PipeStep, unknown []string) {
 	in := &r.Reads
 	step = tidemill.PipeStep{
 		Name: r.Name, Topic: in.Stream.Topic, Kafka: in.Stream.Kafka, Time: in.Time, Where: in.Where, Columns: in.Columns,
@@ -186,10 +186,10 @@ type Fills struct {
 	Key string `json:"key,omitempty"`
 }
 
-// prefix returns the prefix of the append keys for a source partition. It hashes everything that determines which row
+// appendKeyPrefix returns the prefix of the append keys for a source partition. It hashes everything that determines which row
 // goes to which target partition. A resubmitted pipe therefore resumes if these settings are unchanged, and a recreated
 // source topic counts as new input.
-func (r *Record) prefix(partition int) string {
+func (r *Record) appendKeyPrefix(partition int) string {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%q %q %q %d", r.Reads.Stream.Topic, r.Reads.Identity, r.Fills.Key, r.Fills.Partitions)
 	return fmt.Sprintf("pipe:%s:%016x/%d", r.Name, h.Sum64(), partition)
@@ -207,5 +207,5 @@ func decode(data []byte) (*Record, error) {
 	return r, nil
 }
 
-// key returns the key of a pipe's record in the record store, which is also the key of its lease in the session store.
-func key(name string) string { return wire.PipePrefix + name }
+// recordKey returns the key of a pipe's record in the record store, which is also the key of its lease in the session store.
+func recordKey(name string) string { return wire.PipePrefix + name }

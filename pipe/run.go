@@ -59,23 +59,23 @@ type run struct {
 	versions     map[string]int64
 	trouble      map[int]string // current error of each partition; the key -1 is for the whole pipe
 	widest       *windowed.Plan // plan with the longest window; nil if there are no windowed aggregates
-	published    wire.Piping
+	published    wire.PipeLease
 	joiner       *labelJoiner // label join; nil if the pipe has no delayed labels
 }
 
 // serve acquires the pipe's lease, and runs the pipe until the lease is lost or ctx ends.
 func (r *run) serve(ctx context.Context) {
 	retry.Sleep(ctx, rand.N(50*time.Millisecond)) // the random delay spreads pipes over the processes that compete for them
-	value, err := json.Marshal(wire.Piping{Member: r.t.cfg.Member, Lineage: r.rec.Lineage})
+	value, err := json.Marshal(wire.PipeLease{Member: r.t.cfg.Member, Lineage: r.rec.Lineage})
 	if err == nil {
-		r.lease, err = lease.NewSession(r.t.cfg.Sessions.Lasting(leaseTTL), key(r.rec.Name), value, lease.SessionConfig{})
+		r.lease, err = lease.NewSession(r.t.cfg.Sessions.Lasting(leaseTTL), recordKey(r.rec.Name), value, lease.SessionConfig{})
 	}
 	if err != nil {
 		r.log.Error("the pipe cannot be run", "err", err)
 		return
 	}
-	err = r.lease.Hold(ctx, acquireWithin, func(ctx context.Context) error {
-		r.work(ctx)
+	err = r.lease.RunWhileHeld(ctx, acquireWithin, func(ctx context.Context) error {
+		r.runWhileLeased(ctx)
 		return nil
 	})
 	if err != nil && !errors.Is(err, tidemill.ErrExists) { // ErrExists means that another process runs the pipe
@@ -83,11 +83,11 @@ func (r *run) serve(ctx context.Context) {
 	}
 }
 
-// work runs the pipe until it ends, its lease is lost or ctx ends.
-func (r *run) work(ctx context.Context) {
+// runWhileLeased runs the pipe until it ends, its lease is lost or ctx ends.
+func (r *run) runWhileLeased(ctx context.Context) {
 	for _, m := range modelsOf(r.rec) {
-		r.t.score.join(m)
-		defer r.t.score.leave(m)
+		r.t.score.addUser(m)
+		defer r.t.score.removeUser(m)
 	}
 	defer r.releaseIfEnded(ctx)
 	for wait := (retry.Backoff{First: 100 * time.Millisecond, Most: maxBackoff}); ctx.Err() == nil; wait.Wait(ctx) {
@@ -128,9 +128,9 @@ func (r *run) releaseIfEnded(ctx context.Context) {
 	now, _, err := r.t.read(ctx, r.rec.Name)
 	switch {
 	case errors.Is(err, tidemill.ErrNotFound):
-		r.t.release(ctx, r.rec)
+		r.t.releaseRetention(ctx, r.rec)
 	case err == nil && now.Lineage == r.rec.Lineage && tidemill.JobOver(now.State):
-		r.t.release(ctx, now)
+		r.t.releaseRetention(ctx, now)
 	}
 }
 
@@ -210,7 +210,7 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 	}
 	begin := func(p int) {
 		running++
-		l := &lane{q: q, p: p, from: from, into: into, transformer: newTransformer(q, p, info.Partitions, from, r.t.score, snapshots), joiner: later, moved: r.moved}
+		l := &lane{q: q, p: p, from: from, into: into, transformer: newTransformer(q, p, info.Partitions, from, r.t.score, snapshots), joiner: later, moved: r.recordProgress}
 		at, end := int64(0), int64(-1)
 		if p < len(noted.Cut) {
 			at = noted.Cut[p]
@@ -220,7 +220,7 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 		}
 		first := info.First[p]
 		lanes.Go(func() {
-			err := r.drive(ctx, l, first, at, end)
+			err := r.processPartition(ctx, l, first, at, end)
 			l.close()
 			select {
 			case left <- err:
@@ -296,21 +296,21 @@ func stateAfterError(err error) string {
 		return ""
 	case errors.Is(err, tidemill.ErrNotFound):
 		return tidemill.JobFailed
-	case retry.Lasts(err), errors.Is(err, tidemill.ErrDenied):
+	case retry.IsPermanent(err), errors.Is(err, tidemill.ErrDenied):
 		return tidemill.JobPaused
 	}
 	return ""
 }
 
-// drive processes one source partition until it ends. It retries transient errors with back-off.
-func (r *run) drive(ctx context.Context, l *lane, first, noted, end int64) error {
+// processPartition processes one source partition until it ends. It retries transient errors with back-off.
+func (r *run) processPartition(ctx context.Context, l *lane, first, noted, end int64) error {
 	wait, began, troubled := retry.Backoff{First: 20 * time.Millisecond, Most: maxBackoff}, false, false
 	for {
 		over := false
 		var err error
 		if !began {
 			var gone int64
-			if gone, err = l.begin(ctx, first, noted, end); err == nil {
+			if gone, err = l.findResumeOffset(ctx, first, noted, end); err == nil {
 				began = true
 				r.laneStarted(l, gone)
 			}
@@ -373,8 +373,8 @@ func (r *run) laneEnded(l *lane) {
 	}
 }
 
-// moved records a partition's progress in the pipe's position and counters.
-func (r *run) moved(l *lane, read, written int64) {
+// recordProgress records a partition's progress in the pipe's position and counters.
+func (r *run) recordProgress(l *lane, read, written int64) {
 	r.mu.Lock()
 	r.cut[l.p] = max(r.cut[l.p], l.core.Position())
 	r.ends[l.p] = max(r.ends[l.p], r.cut[l.p])
@@ -394,7 +394,7 @@ func (r *run) moved(l *lane, read, written int64) {
 	if l.versions != nil {
 		r.versions = l.versions
 	}
-	r.widest = l.transformer.widest()
+	r.widest = l.transformer.longestWindowPlan()
 	r.mu.Unlock()
 	if f := r.t.cfg.Events.Moved; f != nil {
 		f(r.rec.Name, read, written)
@@ -404,12 +404,12 @@ func (r *run) moved(l *lane, read, written int64) {
 // publishStatus writes the pipe's status to its lease, if the status has changed.
 func (r *run) publishStatus() {
 	r.mu.Lock()
-	s := wire.Piping{Member: r.t.cfg.Member, Lineage: r.rec.Lineage, Cut: r.cut.Clone(), Lag: r.lag(time.Now()), Written: r.written, NotNumbers: maps.Clone(r.notNumbers), LeftOut: maps.Clone(r.leftOut), Versions: r.versions}
+	s := wire.PipeLease{Member: r.t.cfg.Member, Lineage: r.rec.Lineage, Cut: r.cut.Clone(), Lag: r.lag(time.Now()), Written: r.written, NotNumbers: maps.Clone(r.notNumbers), LeftOut: maps.Clone(r.leftOut), Versions: r.versions}
 	if all := slices.Sorted(maps.Keys(r.trouble)); len(all) > 0 {
 		s.Trouble = r.trouble[all[0]]
 	}
 	if r.joiner != nil {
-		s.Trouble, s.Odd = cmp.Or(s.Trouble, r.joiner.warning()), r.joiner.unusedLabels()
+		s.Trouble, s.Odd = cmp.Or(s.Trouble, r.joiner.silenceWarning()), r.joiner.unusedLabels()
 		for p := range s.Lag { // rows that wait for labels do not count as lag
 			if r.joiner.waiting(p) {
 				s.Waiting += s.Lag[p].Rows
@@ -455,7 +455,7 @@ func (r *run) checkpoint(ctx context.Context, state, reason string) error {
 	leftOut, remainder, later := maps.Clone(r.leftOut), maps.Clone(r.remainder), r.joiner
 	r.mu.Unlock()
 	was := ""
-	err := r.t.change(ctx, r.rec.Name, func(rec *Record) error {
+	err := r.t.updateRecord(ctx, r.rec.Name, func(rec *Record) error {
 		if rec.Lineage != r.rec.Lineage {
 			return errGone
 		}
@@ -535,7 +535,7 @@ func (k *checkpointer) runIfDue(ctx context.Context) error {
 		return nil
 	}
 	k.keep = time.Now()
-	needed, err := r.needed(ctx, k.from, cut, plans)
+	needed, err := r.oldestNeededOffsets(ctx, k.from, cut, plans)
 	if err == nil && !slices.Equal(needed, k.kept) {
 		err = k.from.Retain(ctx, r.rec.Name, needed)
 	}
@@ -550,9 +550,9 @@ func (k *checkpointer) runIfDue(ctx context.Context) error {
 	return nil
 }
 
-// needed returns the oldest offsets that the pipe would read to rebuild its windowed aggregates if it restarted at cut.
+// oldestNeededOffsets returns the oldest offsets that the pipe would read to rebuild its windowed aggregates if it restarted at cut.
 // The window lengths of the plans add up: each window extends back from the start of the previous one.
-func (r *run) needed(ctx context.Context, from source.Topic, cut tidemill.Cut, plans []*windowed.Plan) (tidemill.Cut, error) {
+func (r *run) oldestNeededOffsets(ctx context.Context, from source.Topic, cut tidemill.Cut, plans []*windowed.Plan) (tidemill.Cut, error) {
 	if len(plans) == 0 {
 		return cut, nil
 	}
@@ -563,7 +563,7 @@ func (r *run) needed(ctx context.Context, from source.Topic, cut tidemill.Cut, p
 	cut = cut.Clone()
 	for p := range min(len(cut), len(info.First)) {
 		for _, plan := range plans {
-			if cut[p], err = follow.Of(from, info, r.rec.Reads.spec()).Back(ctx, plan, p, info.First[p], cut[p]); err != nil {
+			if cut[p], err = follow.NewLog(from, info, r.rec.Reads.spec()).BackfillStart(ctx, plan, p, info.First[p], cut[p]); err != nil {
 				return nil, err
 			}
 		}

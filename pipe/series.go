@@ -32,7 +32,7 @@ func windowsOfInput(model *tidemill.Spec, input *tidemill.StreamSpec) *tidemill.
 	if !followsLabels(model, input) {
 		return model
 	}
-	return windowed.Keeping(model, func(m *tidemill.MemorySpec) bool { return !windowed.OverLabel(model, m) })
+	return windowed.FilterAggregates(model, func(m *tidemill.MemorySpec) bool { return !windowed.OverLabel(model, m) })
 }
 
 // followedLabels holds the windows over the label of one model, for all pipes of a process.
@@ -41,12 +41,12 @@ type followedLabels struct {
 	key      string // version.windowsKey and the topic's identity
 	plan     *windowed.Plan
 	follower *follow.Follower
-	looker   windowed.Looker
+	looker   windowed.QueryBuffers
 }
 
 // addLabels returns rows with the windows over the label of version v. It first reads the model's topic to its end. The
 // caller releases the result.
-func (c *champions) addLabels(ctx context.Context, v *version, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+func (c *championCache) addLabels(ctx context.Context, v *version, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	c.mu.Lock()
 	f := &c.slots[v.model.Version().Model].labels
 	c.mu.Unlock()
@@ -62,16 +62,16 @@ func (c *champions) addLabels(ctx context.Context, v *version, rows arrow.Record
 		f.key = ""
 		return nil, err
 	}
-	return f.plan.Look(&f.looker, slices.Clone(f.follower.Pages), rows, time.Now().UnixMilli())
+	return f.plan.QueryAggregates(&f.looker, slices.Clone(f.follower.Pages), rows, time.Now().UnixMilli())
 }
 
 func (f *followedLabels) catchUp(ctx context.Context, l *follow.Log, m *predict.Model, key string, start follow.Start) (err error) {
 	if f.key == key {
 		err = f.follower.Resume(ctx, l, start)
 	} else {
-		f.key, f.looker = key, windowed.Looker{Request: true}
-		if f.plan, _, err = m.Memory().Split(); err == nil {
-			f.follower, err = l.Restore(ctx, f.plan, start)
+		f.key, f.looker = key, windowed.QueryBuffers{Request: true}
+		if f.plan, _, err = m.WindowPlan().Split(); err == nil {
+			f.follower, err = l.RestoreFollower(ctx, f.plan, start)
 		}
 	}
 	if err != nil {

@@ -52,8 +52,8 @@ type submission struct {
 	made  bool // whether this submission created the target topic
 	held  bool // whether this submission may have retained rows in the topics that the pipe reads
 
-	oldest    jobrecord.Oldest // the members that support the oldest edition of the rules
-	continues bool             // whether the pipe continues an earlier pipe of its name
+	oldest    jobrecord.OldestRelease // the members that support the oldest edition of the rules
+	continues bool                    // whether the pipe continues an earlier pipe of its name
 }
 
 // Submit validates a statement against its topics and models, and starts the pipe. It creates the target topic if
@@ -74,7 +74,7 @@ func (t *Pipes) Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx con
 
 func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (err error) {
 	if s.doc, err = spec.Parse(s.stmt.YAML, o.File); err != nil {
-		return s.stmt.Located(err)
+		return s.stmt.RemapError(err)
 	}
 	if err := s.lowerRules(ctx); err != nil {
 		return err
@@ -89,7 +89,7 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 		Fills: Fills{Topic: s.stmt.Into, Key: s.stmt.Key},
 	}
 	if err := snapshot.CheckName("pipe", s.rec.Name); err != nil {
-		return s.stmt.Wrong(sql.AtName, err.Error(), "")
+		return s.stmt.ErrorAt(sql.AtName, err.Error(), "")
 	}
 	was, revision, err := s.t.read(ctx, s.rec.Name)
 	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
@@ -104,7 +104,7 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if was != nil { // a pipe that continues an earlier one keeps its edition
 		s.spec.Rules = was.Reads.Rules
 	}
-	selected, all := s.stmt.Selected()
+	selected, all := s.stmt.SelectedColumns()
 	kafka, notes, err := source.CompletePipe(ctx, s.t.cfg.Source, s.spec, selected, all)
 	s.spec.Rules = s.rec.Reads.Rules
 	if err == nil {
@@ -116,7 +116,7 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 		if errors.Is(err, tidemill.ErrNotFound) {
 			remedy = "produce rows into the topic first"
 		}
-		return s.wrong("stream.topic", err.Error(), remedy)
+		return s.inputError("stream.topic", err.Error(), remedy)
 	}
 	defer s.from.Close()
 	if s.info, err = s.from.Info(ctx); err != nil {
@@ -125,7 +125,7 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if err := s.checkSource(ctx, o.UntilEnd); err != nil {
 		return err
 	}
-	schema, err := s.columns(ctx)
+	schema, err := s.resolveColumns(ctx)
 	if err != nil {
 		return err
 	}
@@ -193,7 +193,7 @@ func (s *submission) undo(ctx context.Context) {
 	if s.held {
 		unread := *s.rec
 		unread.Cut = nil
-		s.t.release(ctx, &unread)
+		s.t.releaseRetention(ctx, &unread)
 	}
 	if s.made {
 		if err := s.t.cfg.Source.Delete(ctx, s.rec.Fills.Topic); err != nil {
@@ -212,9 +212,9 @@ func (s *submission) store(ctx context.Context, was *Record, revision uint64) er
 			return err
 		}
 		if was == nil {
-			_, err = s.t.cfg.Records.Create(ctx, key(s.rec.Name), value)
+			_, err = s.t.cfg.Records.Create(ctx, recordKey(s.rec.Name), value)
 		} else {
-			_, err = s.t.cfg.Records.Update(ctx, key(s.rec.Name), value, revision)
+			_, err = s.t.cfg.Records.Update(ctx, recordKey(s.rec.Name), value, revision)
 		}
 		if !errors.Is(err, tidemill.ErrConflict) {
 			return err
@@ -232,9 +232,9 @@ func (s *submission) store(ctx context.Context, was *Record, revision uint64) er
 	}
 }
 
-// wrong returns an input error for the spec key at path, located in the SQL statement.
-func (s *submission) wrong(path, what, remedy string) error {
-	return s.stmt.Located(&tidemill.InputError{Place: s.doc.Place(path), What: what, Remedy: remedy})
+// inputError returns an input error for the spec key at path, located in the SQL statement.
+func (s *submission) inputError(path, what, remedy string) error {
+	return s.stmt.RemapError(&tidemill.InputError{Place: s.doc.PositionOf(path), What: what, Remedy: remedy})
 }
 
 // checkSource validates the source topic and the columns computed from it, and sets the pipe's start and end offsets.
@@ -245,12 +245,12 @@ func (s *submission) checkSource(ctx context.Context, untilEnd bool) (err error)
 		return err
 	}
 	if _, err := s.doc.Columns(s.info.Schema); err != nil {
-		return s.stmt.Located(err)
+		return s.stmt.RemapError(err)
 	}
-	if s.rec.Cut, err = source.Begin(ctx, s.from, s.info, &s.spec.Stream, s.doc.Place); err != nil {
-		return s.stmt.Located(err)
+	if s.rec.Cut, err = source.Begin(ctx, s.from, s.info, &s.spec.Stream, s.doc.PositionOf); err != nil {
+		return s.stmt.RemapError(err)
 	}
-	if note := source.BeginNote(s.info, &s.spec.Stream, s.rec.Cut); note != "" {
+	if note := source.StartOffsetsNote(s.info, &s.spec.Stream, s.rec.Cut); note != "" {
 		s.notes = append(s.notes, note)
 	}
 	s.rec.Cut = s.rec.Cut.Clone()
@@ -264,18 +264,18 @@ func (s *submission) checkSource(ctx context.Context, untilEnd bool) (err error)
 	if !s.spec.Remembers() {
 		return nil
 	}
-	plan, err := windowed.Compile(s.spec, s.info.Schema, s.doc.Place)
+	plan, err := windowed.Compile(s.spec, s.info.Schema, s.doc.PositionOf)
 	if err != nil {
-		return s.stmt.Located(err)
+		return s.stmt.RemapError(err)
 	}
 	for i, m := range s.spec.Columns {
 		if m.Expr == "" && s.info.Schema.HasField(m.Name) {
-			return s.wrong(fmt.Sprintf("columns[%d].name", i), fmt.Sprintf("topic %s has a column %q", s.info.Name, m.Name), "give this one another name")
+			return s.inputError(fmt.Sprintf("columns[%d].name", i), fmt.Sprintf("topic %s has a column %q", s.info.Name, m.Name), "give this one another name")
 		}
 	}
 	return s.checkPartitioning(ctx, plan, func(in *tidemill.InputError) error {
 		at := slices.IndexFunc(s.spec.Columns, func(m tidemill.MemorySpec) bool { return strings.HasPrefix(in.What, fmt.Sprintf("column %q ", m.Name)) })
-		return s.wrong(fmt.Sprintf("columns[%d].by", at), in.What, in.Remedy)
+		return s.inputError(fmt.Sprintf("columns[%d].by", at), in.What, in.Remedy)
 	})
 }
 
@@ -285,12 +285,12 @@ func (s *submission) checkPartitioning(ctx context.Context, plan *windowed.Plan,
 	if s.info.Partitions == 1 && !plan.KeepsText() {
 		return nil
 	}
-	seen := plan.Spread(s.info.Name)
+	seen := plan.NewKeySpreadDetector(s.info.Name)
 	seen.Grown = len(s.info.Former) > 0
 	var bad error
 	err := source.Sample(ctx, s.from, s.info, partitionSampleRows, func(p int, rows arrow.RecordBatch) {
 		if bad == nil {
-			bad = seen.See(p, rows)
+			bad = seen.Observe(p, rows)
 		}
 		if bad == nil && plan.KeepsText() {
 			bad = plan.CheckTexts(rows)
@@ -302,12 +302,12 @@ func (s *submission) checkPartitioning(ctx context.Context, plan *windowed.Plan,
 	return errors.Join(err, bad)
 }
 
-// columns resolves the SELECT list into the target's columns, and returns their schema.
-func (s *submission) columns(ctx context.Context) (*arrow.Schema, error) {
+// resolveColumns resolves the SELECT list into the target's columns, and returns their schema.
+func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) {
 	topic := s.info.Schema
-	computed, remembered := expr.Sound(s.spec, topic).Schema(topic), windowed.Extend(s.spec, topic)
+	computed, remembered := expr.CompileValid(s.spec, topic).Schema(topic), windowed.ExtendSchema(s.spec, topic)
 	own := func(name string) bool {
-		return slices.ContainsFunc(s.stmt.Items, func(it sql.Item) bool { return it.Column != "*" && it.Name == name })
+		return slices.ContainsFunc(s.stmt.Items, func(it sql.PipeSelectItem) bool { return it.Column != "*" && it.Name == name })
 	}
 	var fields []arrow.Field
 	add := func(i int, it Item, t arrow.DataType) error {
@@ -332,7 +332,7 @@ func (s *submission) columns(ctx context.Context) (*arrow.Schema, error) {
 				}
 			}
 		case it.Column != "":
-			f, ferr := find(topic, it.Column)
+			f, ferr := findColumn(topic, it.Column)
 			if ferr != "" {
 				return nil, s.stmt.WrongItem(i, fmt.Sprintf("topic %s has no column %q", s.info.Name, it.Column), ferr)
 			}
@@ -342,7 +342,7 @@ func (s *submission) columns(ctx context.Context) (*arrow.Schema, error) {
 			}
 			err = add(i, Item{Name: name, Column: f.Name}, f.Type)
 		case it.Later != nil:
-			if err = s.labels(ctx, it.Later); err == nil {
+			if err = s.checkLabelJoin(ctx, it.Later); err == nil {
 				err = add(i, Item{Name: it.Name, Label: true}, it.Later.Query.Function.Type())
 			}
 		case it.Model != "":
@@ -365,8 +365,8 @@ func (s *submission) columns(ctx context.Context) (*arrow.Schema, error) {
 	return schema, nil
 }
 
-// labels validates the label topic and the join, and adds a note on the disk space that waiting rows need.
-func (s *submission) labels(ctx context.Context, l *sql.Later) error {
+// checkLabelJoin validates the label topic and the join, and adds a note on the disk space that waiting rows need.
+func (s *submission) checkLabelJoin(ctx context.Context, l *sql.DelayedLabel) error {
 	wrong := func(remedy, what string, args ...any) error {
 		return s.stmt.WrongLater(l, fmt.Sprintf(what, args...), remedy)
 	}
@@ -399,7 +399,7 @@ func (s *submission) labels(ctx context.Context, l *sql.Later) error {
 		name   string
 		to     *string
 	}{{info.Schema, info.Name, l.Key, &out.Key}, {s.info.Schema, s.info.Name, l.RowKey, &out.RowKey}, {info.Schema, info.Name, l.Time, &out.Time}, {s.info.Schema, s.info.Name, l.RowTime, &out.RowTime}} {
-		f, remedy := find(c.schema, c.name)
+		f, remedy := findColumn(c.schema, c.name)
 		if remedy != "" {
 			return wrong(remedy, "topic %s has no column %q", c.topic, c.name)
 		}
@@ -424,13 +424,13 @@ func (s *submission) labels(ctx context.Context, l *sql.Later) error {
 	return nil
 }
 
-// find looks up a column by name, ignoring case if necessary. If there is no such column, it returns a remedy for the
+// findColumn looks up a column by name, ignoring case if necessary. If there is no such column, it returns a remedy for the
 // error message.
-func find(schema *arrow.Schema, name string) (f arrow.Field, remedy string) {
+func findColumn(schema *arrow.Schema, name string) (f arrow.Field, remedy string) {
 	if f, ok := colname.Field(schema, name); ok {
 		return f, ""
 	}
-	names := colname.Of(schema)
+	names := colname.FromSchema(schema)
 	if near := tidemill.Nearest(name, names); near != "" {
 		return f, "did you mean " + expr.Quote(near) + "?"
 	}
@@ -458,8 +458,8 @@ func (s *submission) predictionItems(ctx context.Context, i int, add func(int, I
 		return err
 	}
 
-	first := slices.IndexFunc(s.stmt.Items, func(o sql.Item) bool { return o.Model == it.Model })
-	if it.Quantile > 0 && (i != first || slices.ContainsFunc(s.stmt.Items, func(o sql.Item) bool { return o.Model == it.Model && o.Quantile == 0 })) {
+	first := slices.IndexFunc(s.stmt.Items, func(o sql.PipeSelectItem) bool { return o.Model == it.Model })
+	if it.Quantile > 0 && (i != first || slices.ContainsFunc(s.stmt.Items, func(o sql.PipeSelectItem) bool { return o.Model == it.Model && o.Quantile == 0 })) {
 		return nil
 	}
 	err = add(i, Item{Name: it.Name + "_version", Model: it.Model, Version: true}, arrow.PrimitiveTypes.Int64)
@@ -534,7 +534,7 @@ func (s *submission) scoringSpec(ctx context.Context, i int, name string) (*tide
 			return nil, err
 		}
 	}
-	for _, column := range needs(m, s.info.Schema) {
+	for _, column := range requiredColumns(m, s.info.Schema) {
 		if !s.info.Schema.HasField(column) {
 			return nil, wrong("read a topic that has all the columns that the model was trained on", "model %s needs the column %q, which topic %s does not have", name, column, s.info.Name)
 		}
@@ -542,8 +542,8 @@ func (s *submission) scoringSpec(ctx context.Context, i int, name string) (*tide
 	return m, nil
 }
 
-// needs returns the topic columns from which a job's features are computed.
-func needs(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
+// requiredColumns returns the topic columns from which a job's features are computed.
+func requiredColumns(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
 	columns := windowed.Columns(s)
 	column := func(name string) {
 		at := slices.IndexFunc(columns, func(m tidemill.MemorySpec) bool { return m.Name == name })
@@ -555,13 +555,13 @@ func needs(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
 		if m.Expr == "" && windowed.OverLabel(s, m) { // in a topic without labels, earlier labels are missing
 			names = append(names, windowed.KeyColumns(s, m.By, topic)...)
 		} else {
-			names = append(append(names, expr.Names(m.Expr)...), windowed.Reads(s, m, topic)...)
+			names = append(append(names, expr.ReferencedColumns(m.Expr)...), windowed.InputColumns(s, m, topic)...)
 		}
-		if m.Expr == "" && windowed.Timed(s) {
+		if m.Expr == "" && windowed.NeedsEventTime(s) {
 			names = append(names, s.Time.Column)
 		}
 	}
-	for _, f := range feature.All(s) {
+	for _, f := range feature.WithImpliedFeatures(s) {
 		if f.Column != "" {
 			column(f.Column)
 		}
@@ -600,7 +600,7 @@ func (s *submission) checkCycle(ctx context.Context) error {
 			if topic != s.rec.Fills.Topic {
 				what = fmt.Sprintf("other pipes bring the rows of topic %s back to %s", s.rec.Fills.Topic, topic)
 			}
-			return s.stmt.Wrong(sql.AtInto, what, "fill another topic")
+			return s.stmt.ErrorAt(sql.AtInto, what, "fill another topic")
 		}
 		if !seen[topic] {
 			seen[topic] = true
@@ -614,10 +614,10 @@ func (s *submission) checkCycle(ctx context.Context) error {
 func (s *submission) prepareTarget(ctx context.Context, schema *arrow.Schema) error {
 	f := &s.rec.Fills
 	if err := source.CheckName("topic", f.Topic); err != nil {
-		return s.stmt.Wrong(sql.AtInto, err.Error(), "")
+		return s.stmt.ErrorAt(sql.AtInto, err.Error(), "")
 	}
 	if err := source.CheckPartitions(f.Topic, s.stmt.Partitions); err != nil {
-		return s.stmt.Wrong(sql.AtPartitions, err.Error(), "")
+		return s.stmt.ErrorAt(sql.AtPartitions, err.Error(), "")
 	}
 	if f.Key != "" {
 		if _, err := produce.NewDealer(schema, 1, f.Key); err != nil {
@@ -625,7 +625,7 @@ func (s *submission) prepareTarget(ctx context.Context, schema *arrow.Schema) er
 			if !errors.As(err, &in) {
 				return err
 			}
-			return s.stmt.Wrong(sql.AtKey, in.What, strings.Replace(in.Remedy, "one of the input's columns", "a column of the SELECT list", 1))
+			return s.stmt.ErrorAt(sql.AtKey, in.What, strings.Replace(in.Remedy, "one of the input's columns", "a column of the SELECT list", 1))
 		}
 	}
 	there, err := s.t.cfg.Source.Open(ctx, f.Topic)
@@ -648,11 +648,11 @@ func (s *submission) prepareTarget(ctx context.Context, schema *arrow.Schema) er
 	if err != nil {
 		return err
 	}
-	if diff := differs(info.Schema, schema); diff != "" {
-		return s.stmt.Wrong(sql.AtInto, fmt.Sprintf("topic %s has other columns: %s", f.Topic, diff), "fill another topic, or select what this one has")
+	if diff := describeSchemaDiff(info.Schema, schema); diff != "" {
+		return s.stmt.ErrorAt(sql.AtInto, fmt.Sprintf("topic %s has other columns: %s", f.Topic, diff), "fill another topic, or select what this one has")
 	}
 	if n := s.stmt.Partitions; n != 0 && n != info.Partitions {
-		return s.stmt.Wrong(sql.AtPartitions, fmt.Sprintf("topic %s has %d partitions, not %d", f.Topic, info.Partitions, n), "leave it out, or fill another topic")
+		return s.stmt.ErrorAt(sql.AtPartitions, fmt.Sprintf("topic %s has %d partitions, not %d", f.Topic, info.Partitions, n), "leave it out, or fill another topic")
 	}
 	f.Identity, f.Partitions = info.Identity, info.Partitions
 	f.Schema, err = model.EncodeSchema(schema)
@@ -662,9 +662,9 @@ func (s *submission) prepareTarget(ctx context.Context, schema *arrow.Schema) er
 	return err
 }
 
-// differs describes the differences between a topic's columns and the columns to append. It returns "" if there are
+// describeSchemaDiff describes the differences between a topic's columns and the columns to append. It returns "" if there are
 // none.
-func differs(topic, schema *arrow.Schema) string {
+func describeSchemaDiff(topic, schema *arrow.Schema) string {
 	var all []string
 	for _, f := range schema.Fields() {
 		at := topic.FieldIndices(f.Name)
@@ -697,7 +697,7 @@ func (s *submission) continuePrevious(was *Record) error {
 		if was.Fills.Key == "" {
 			by = "like its source"
 		}
-		return s.stmt.Wrong(at, fmt.Sprintf("pipe %s has partitioned topic %s %s; with another key, every row would be written again", was.Name, was.Fills.Topic, by), "fill another topic")
+		return s.stmt.ErrorAt(at, fmt.Sprintf("pipe %s has partitioned topic %s %s; with another key, every row would be written again", was.Name, was.Fills.Topic, by), "fill another topic")
 	}
 	s.continues = true
 	s.rec.Written, s.rec.NotNumbers = was.Written, was.NotNumbers

@@ -26,20 +26,20 @@ type windowState struct {
 	plan *windowed.Plan
 	// without is a filter that returns the indices of the rows to leave out of the aggregates, in ascending order.
 	without func(arrow.RecordBatch) ([]int, error)
-	times   *evaluator.Times // converts the times before the plan reads them; may be nil
+	times   *evaluator.TimeConverter // converts the times before the plan reads them; may be nil
 	pages   *windowed.Pages
 	next    int64 // offset of the next row to read
-	looker  windowed.Looker
+	looker  windowed.QueryBuffers
 
 	ids     *windowState // detects repeats, which are excluded from the aggregates; nil if the pipe keeps repeats
 	repeats []int        // indices of the repeats in the last batch
 	recent  int          // number of rows since old state was last expired; used only to detect duplicates
 }
 
-// columns adds the rows of b to the aggregates and returns their windowed columns, in the order of plan.Made. Excluded
+// addAndCompute adds the rows of b to the aggregates and returns their windowed columns, in the order of plan.Made. Excluded
 // rows are not added, but still get the aggregates' current values. Rows without a time use their append time. The
 // caller releases the columns.
-func (m *windowState) columns(b tidemill.Batch) ([]arrow.Array, error) {
+func (m *windowState) addAndCompute(b tidemill.Batch) ([]arrow.Array, error) {
 	if b.Range.First != m.next {
 		return nil, fmt.Errorf("read rows %v, but expected rows from offset %d: %w", b.Range, m.next, tidemill.ErrCorrupt)
 	}
@@ -54,7 +54,7 @@ func (m *windowState) columns(b tidemill.Batch) ([]arrow.Array, error) {
 		return nil, err
 	}
 	if m.ids != nil {
-		if m.repeats, err = m.ids.repeated(b); err != nil {
+		if m.repeats, err = m.ids.findDuplicates(b); err != nil {
 			return nil, err
 		}
 	}
@@ -64,7 +64,7 @@ func (m *windowState) columns(b tidemill.Batch) ([]arrow.Array, error) {
 	}
 	slices.Sort(out)
 	out = slices.Compact(out)
-	names := m.plan.Made()
+	names := m.plan.OutputColumnNames()
 	parts := make([][]arrow.Array, len(names))
 	defer func() {
 		for _, p := range parts {
@@ -78,7 +78,7 @@ func (m *windowState) columns(b tidemill.Batch) ([]arrow.Array, error) {
 		defer rows.Release()
 		var some []arrow.Array
 		if looks {
-			seen, err := m.plan.Look(&m.looker, []*windowed.Pages{m.pages}, rows, b.Appended.UnixMilli())
+			seen, err := m.plan.QueryAggregates(&m.looker, []*windowed.Pages{m.pages}, rows, b.Appended.UnixMilli())
 			if err != nil {
 				return err
 			}
@@ -143,8 +143,8 @@ func (m *windowState) read(ctx context.Context, topic source.Topic, p int, to in
 			m.skip(b.Range)
 			continue
 		}
-		made, err := m.columns(b)
-		release(made)
+		made, err := m.addAndCompute(b)
+		releaseArrays(made)
 		if err != nil {
 			return err
 		}
@@ -158,12 +158,12 @@ type snapshotWindows struct {
 	store      *blob.Bucket
 	mu         sync.Mutex
 	windowsKey string
-	past       *follow.Past
+	past       *follow.WindowSnapshot
 }
 
-// take returns a job's windowed aggregates for partition p from a snapshot at or before offset, and that snapshot's
+// aggregatesBefore returns a job's windowed aggregates for partition p from a snapshot at or before offset, and that snapshot's
 // offset. It returns nil if there is no such snapshot.
-func (s *snapshotWindows) take(ctx context.Context, of, job string, plan *windowed.Plan, p, partitions int, offset int64) (*windowed.Pages, int64, error) {
+func (s *snapshotWindows) aggregatesBefore(ctx context.Context, of, job string, plan *windowed.Plan, p, partitions int, offset int64) (*windowed.Pages, int64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	fits := func() bool {

@@ -18,8 +18,8 @@ import (
 	"github.com/tidemill/tidemill/ps/core"
 )
 
-// capture is the frozen state of this server's shards at a cut.
-type capture struct {
+// snapshotCapture is the frozen state of this server's shards at a cut.
+type snapshotCapture struct {
 	shards   []snapshot.ShardImage
 	tables   []capturedTable
 	home     *wire.Home
@@ -37,14 +37,14 @@ type capturedTable struct {
 
 // capture freezes the state. It copies only small items: blocks are shared until they change, and rows are not copied.
 // It therefore takes no longer for a large table than for a small one. The caller holds mu.
-func (j *job) capture(base core.Base, attempt int64) (*capture, error) {
-	j.settle(base)
-	c := &capture{layout: j.model.Layout, examples: j.core.Examples(), attempt: attempt}
+func (j *job) capture(base core.Base, attempt int64) (*snapshotCapture, error) {
+	j.setSnapshotBase(base)
+	c := &snapshotCapture{layout: j.model.Layout, examples: j.core.Examples(), attempt: attempt}
 	for _, s := range j.owned {
 		img := snapshot.ShardImage{Shard: s.number, Aux: map[string][]byte{}}
-		n := counts{Overflow: make([]int64, len(s.tables))}
+		n := shardCounters{Overflow: make([]int64, len(s.tables))}
 		for i, t := range s.tables {
-			ti, rows := t.freeze(&j.mu)
+			ti, rows := t.captureForSnapshot(&j.mu)
 			img.Tables = append(img.Tables, ti)
 			c.tables = append(c.tables, capturedTable{s.number, t, rows})
 			n.Overflow[i] = t.overflow
@@ -74,21 +74,21 @@ func (j *job) capture(base core.Base, attempt int64) (*capture, error) {
 	return c, nil
 }
 
-// settle tells every table which earlier snapshot, if any, its next incremental snapshot builds on. The caller holds
+// setSnapshotBase tells every table which earlier snapshot, if any, its next incremental snapshot builds on. The caller holds
 // mu.
-func (j *job) settle(base core.Base) {
+func (j *job) setSnapshotBase(base core.Base) {
 	for _, s := range j.owned {
 		for _, t := range s.tables {
 			if base == core.NoBase {
-				t.since.forget()
+				t.since.dropBase()
 			}
-			t.since.settle(base == core.LastBase)
+			t.since.resolvePending(base == core.LastBase)
 		}
 	}
 }
 
 // release releases the table images of a capture. It may be called more than once.
-func (j *job) release(c *capture) {
+func (j *job) release(c *snapshotCapture) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, t := range c.tables {
@@ -96,13 +96,13 @@ func (j *job) release(c *capture) {
 	}
 }
 
-// wrote records the blobs that were written for a snapshot. If that snapshot is committed, the next incremental one
+// recordWrittenBlobs records the blobs that were written for a snapshot. If that snapshot is committed, the next incremental one
 // builds on them.
-func (j *job) wrote(c *capture, part *snapshot.Part) {
+func (j *job) recordWrittenBlobs(c *snapshotCapture, part *snapshot.Part) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, t := range c.tables {
-		t.image.tried.wrote = &base{blobs: part.Base(t.shard, t.table.layout.Name), digest: t.image.tried.sum}
+		t.image.tried.wrote = &baseSnapshot{blobs: part.Base(t.shard, t.table.layout.Name), digest: t.image.tried.sum}
 	}
 }
 
@@ -142,9 +142,9 @@ func (l *loader) reserve(parts []snapshot.Part) {
 	}
 }
 
-// loaded verifies the digest of each loaded shard against the snapshot's manifest. It also records that the next
+// verifyDigests verifies the digest of each loaded shard against the snapshot's manifest. It also records that the next
 // incremental snapshot can build on this one.
-func (l *loader) loaded(man *snapshot.Manifest) error {
+func (l *loader) verifyDigests(man *snapshot.Manifest) error {
 	for i, s := range l.shards {
 		if s == nil {
 			continue
@@ -158,9 +158,9 @@ func (l *loader) loaded(man *snapshot.Manifest) error {
 		}
 		part := slices.IndexFunc(man.Parts, func(p snapshot.Part) bool { return slices.Contains(p.Shards, i) })
 		for k, t := range s.tables {
-			t.since.forget()
+			t.since.dropBase()
 			if part >= 0 {
-				t.since.loaded(&base{blobs: man.Parts[part].Base(i, t.layout.Name), digest: l.rows[i][k]})
+				t.since.resetToBase(&baseSnapshot{blobs: man.Parts[part].Base(i, t.layout.Name), digest: l.rows[i][k]})
 			}
 		}
 	}
@@ -202,7 +202,7 @@ func (l *loader) Block(s int, b snapshot.Block) error {
 
 func (l *loader) Aux(s int, name string, data []byte) error {
 	if name == snapshot.AuxCounts {
-		return l.counts(s, data)
+		return l.loadCounters(s, data)
 	}
 	if strings.HasPrefix(name, snapshot.AuxAdmission) {
 		return l.shards[s].loadAdmission(name, data)
@@ -228,7 +228,7 @@ func (l *loader) Aux(s int, name string, data []byte) error {
 	case snapshot.AuxProgress:
 		h.progress, err = progress.Load(data)
 	case auxNotes:
-		h.notes = notes{}
+		h.notes = rowReports{}
 		if err = json.Unmarshal(data, &h.notes); err != nil {
 			err = fmt.Errorf("ps: restore: notes: %w: %w", tidemill.ErrCorrupt, err)
 		}
@@ -242,15 +242,15 @@ func (l *loader) Aux(s int, name string, data []byte) error {
 }
 
 // loadRecent loads the engine's state about recent rows, if the engine keeps any.
-func (h *home) loadRecent(data []byte) error {
+func (h *homeState) loadRecent(data []byte) error {
 	if r, ok := h.learned.(engine.RecentKeeper); ok {
 		return r.LoadRecent(data)
 	}
 	return nil
 }
 
-func (l *loader) counts(s int, data []byte) error {
-	var c counts
+func (l *loader) loadCounters(s int, data []byte) error {
+	var c shardCounters
 	tables := l.shards[s].tables
 	err := json.Unmarshal(data, &c)
 	if err == nil && len(c.Overflow) != len(tables) {

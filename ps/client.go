@@ -48,8 +48,8 @@ func headerMessage(h *wire.Header) *pspb.Header {
 	return &pspb.Header{Job: h.Job, Generation: h.Generation, Partition: int32(h.Partition), Epoch: h.Epoch, Round: h.Round, Routes: h.Routes}
 }
 
-// failed converts the gRPC error of a call to a tidemill error kind, and prefixes it with op.
-func failed(op string, err error) error {
+// convertRPCError converts the gRPC error of a call to a tidemill error kind, and prefixes it with op.
+func convertRPCError(op string, err error) error {
 	err = rpc.FromStatus(err)
 	if errors.Is(err, context.Canceled) && !errors.Is(err, tidemill.ErrUnavailable) {
 		return fmt.Errorf("%s: %w: %w", op, tidemill.ErrUnavailable, err)
@@ -68,7 +68,7 @@ func (c *client) Pull(ctx context.Context, req *wire.PullRequest, into *wire.Pul
 		return c.pullParts(ctx, m, req, into)
 	}
 	reply := new(pspb.PullReply)
-	held := rpc.Held{Message: reply}
+	held := rpc.ZeroCopyIncoming{Message: reply}
 	defer held.Free()
 	err := c.conn.Invoke(ctx, pspb.PS_Pull_FullMethodName, m, &held)
 	if status.Code(err) == codes.ResourceExhausted { // the reply is too large for one message
@@ -76,7 +76,7 @@ func (c *client) Pull(ctx context.Context, req *wire.PullRequest, into *wire.Pul
 		return c.pullParts(ctx, m, req, into)
 	}
 	if err != nil {
-		return failed("pull", err)
+		return convertRPCError("pull", err)
 	}
 	return pullReply(reply, req, into)
 }
@@ -85,7 +85,7 @@ func (c *client) Pull(ctx context.Context, req *wire.PullRequest, into *wire.Pul
 func pullMessage(req *wire.PullRequest) *pspb.PullRequest {
 	m := &pspb.PullRequest{Header: headerMessage(&req.Header), Ids: make([][]byte, len(req.IDs)), Bare: req.Bare, Known: req.Known, Apart: req.Apart, After: req.After, Pages: int32(req.Pages)}
 	for t, ids := range req.IDs {
-		m.Ids[t] = rawOf(ids)
+		m.Ids[t] = toRawBytes(ids)
 	}
 	return m
 }
@@ -141,7 +141,7 @@ func (c *client) Push(ctx context.Context, req *wire.PushRequest) error {
 		return c.pushParts(ctx, m)
 	}
 	if _, err := c.ps.Push(ctx, m); err != nil {
-		return failed("push", err)
+		return convertRPCError("push", err)
 	}
 	return nil
 }
@@ -167,7 +167,7 @@ func (c *client) PushAll(ctx context.Context, all []*wire.PushRequest) error {
 	case rpc.Unimplemented(err):
 		return errors.ErrUnsupported
 	}
-	return failed("push", err)
+	return convertRPCError("push", err)
 }
 
 // pushMessage converts req to a message that shares memory with req and with *buffer.
@@ -181,7 +181,7 @@ func pushMessage(req *wire.PushRequest, buffer *[]byte) (*pspb.PushRequest, erro
 		m.Members[i] = int32(p)
 	}
 	for t, ids := range req.IDs {
-		m.Ids[t] = rawOf(ids)
+		m.Ids[t] = toRawBytes(ids)
 	}
 	m.Grads, m.Packed = encodeTables(req.Grads, req.Pages, buffer)
 	if req.Tag == nil {
@@ -198,19 +198,19 @@ func pushMessage(req *wire.PushRequest, buffer *[]byte) (*pspb.PushRequest, erro
 }
 
 // Fence implements wire.PS.
-func (c *client) Fence(ctx context.Context, req *wire.FenceRequest) (wire.Held, error) {
+func (c *client) Fence(ctx context.Context, req *wire.FenceRequest) (wire.PartitionProgress, error) {
 	m, err := c.ps.Fence(ctx, &pspb.FenceRequest{Job: req.Job, Generation: req.Generation, Partition: int32(req.Partition), Epoch: req.Epoch, Routes: req.Routes})
 	if err != nil {
-		return wire.Held{}, failed("fence", err)
+		return wire.PartitionProgress{}, convertRPCError("fence", err)
 	}
-	return wire.Held{
+	return wire.PartitionProgress{
 		Round: m.GetRound(), Applied: m.GetApplied(),
 		Buffered: tidemill.Range{First: m.GetBufferedFirst(), Next: m.GetBufferedNext()},
 	}, nil
 }
 
 // Snapshot implements wire.PS.
-func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.Written, error) {
+func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.WrittenSnapshotPart, error) {
 	callCtx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the stream even if it was not read to the end
 	stream, err := c.ps.Snapshot(callCtx, &pspb.SnapshotRequest{
@@ -218,7 +218,7 @@ func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked
 		Settled: req.Settled,
 	})
 	if err != nil {
-		return wire.Written{}, failed("snapshot", err)
+		return wire.WrittenSnapshotPart{}, convertRPCError("snapshot", err)
 	}
 	next := func() (*pspb.SnapshotReply, error) {
 		m, err := stream.Recv()
@@ -226,28 +226,28 @@ func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked
 			return nil, badReply("snapshot", "ends early")
 		}
 		if err != nil {
-			return nil, failed("snapshot", err)
+			return nil, convertRPCError("snapshot", err)
 		}
 		return m, nil
 	}
 	m, err := next()
 	if err != nil {
-		return wire.Written{}, err
+		return wire.WrittenSnapshotPart{}, err
 	}
 	if len(m.GetWritten()) > 0 {
-		return wire.Written{}, badReply("snapshot", "reports the written files before it confirms the capture")
+		return wire.WrittenSnapshotPart{}, badReply("snapshot", "reports the written files before it confirms the capture")
 	}
 	marked()
 	if m, err = next(); err != nil {
-		return wire.Written{}, err
+		return wire.WrittenSnapshotPart{}, err
 	}
 	return writtenReply(m)
 }
 
-func writtenReply(m *pspb.SnapshotReply) (wire.Written, error) {
-	var w wire.Written
+func writtenReply(m *pspb.SnapshotReply) (wire.WrittenSnapshotPart, error) {
+	var w wire.WrittenSnapshotPart
 	if err := json.Unmarshal(m.GetWritten(), &w); err != nil {
-		return wire.Written{}, badReply("snapshot", "has invalid JSON (%v)", err)
+		return wire.WrittenSnapshotPart{}, badReply("snapshot", "has invalid JSON (%v)", err)
 	}
 	return w, nil
 }
@@ -268,7 +268,7 @@ func (c *client) status(ctx context.Context, req *pspb.StatusRequest) (wire.Stat
 	}
 	m, err := c.ps.Status(ctx, req)
 	if err != nil {
-		return wire.Status{}, failed("status", err)
+		return wire.Status{}, convertRPCError("status", err)
 	}
 	return statusReply(m)
 }

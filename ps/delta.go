@@ -20,12 +20,12 @@ const maxAveragedRows = 1 << 12
 
 // Changes implements wire.PS.
 func (s *Server) Changes(ctx context.Context, req *wire.ChangesRequest, marked func()) (*delta.Delta, error) {
-	j, err := s.own(req.Job)
+	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
 		return nil, err
 	}
 	c := &call{done: make(chan error, 1)}
-	if err := j.do(ctx, &core.Event{
+	if err := j.callAndWait(ctx, &core.Event{
 		Kind: core.Changes, Generation: req.Generation, Routes: req.Routes, Number: req.Number, Base: req.Base, Since: req.Since, Round: req.Round, Cut: req.Cut,
 	}, c); err != nil {
 		return nil, err
@@ -39,24 +39,24 @@ func (s *Server) Changes(ctx context.Context, req *wire.ChangesRequest, marked f
 	return c.changed.delta(), nil
 }
 
-// changed is the frozen state from which a delta is built.
-type changed struct {
+// deltaCapture is the frozen state from which a delta is built.
+type deltaCapture struct {
 	out    delta.Delta
 	decay  float64 // decay of the weight averages
-	pieces []piece
+	pieces []changedRows
 	blocks []snapshot.Block
 }
 
-// piece lists the changed rows of one table in one shard.
-type piece struct {
+// changedRows lists the changed rows of one table in one shard.
+type changedRows struct {
 	table int
-	image *image
+	image *frozenTable
 	rows  []uint32
 }
 
-// changes freezes the rows that have changed since the last delta. If the argument whole is true, it freezes those
+// captureDelta freezes the rows that have changed since the last delta. If the argument whole is true, it freezes those
 // changed since the last snapshot instead. It copies no rows, and starts to track further changes. The caller holds mu.
-func (j *job) changes(whole bool) (*changed, error) {
+func (j *job) captureDelta(whole bool) (*deltaCapture, error) {
 	for _, s := range j.owned {
 		for _, t := range s.tables {
 			if err := t.checkChangesKnown(whole); err != nil {
@@ -64,7 +64,7 @@ func (j *job) changes(whole bool) (*changed, error) {
 			}
 		}
 	}
-	c := &changed{decay: j.model.Decay()}
+	c := &deltaCapture{decay: j.model.AveragingDecay()}
 	c.out.Generation, _ = j.core.Generation()
 	c.out.Cut, c.out.Examples, c.out.Made = j.core.Cut(), j.core.Examples(), time.Now().UnixMilli()
 	for _, l := range j.model.Layout.Tables {
@@ -97,7 +97,7 @@ func (j *job) changes(whole bool) (*changed, error) {
 		}
 		if s.home != nil {
 			var err error
-			if c.out.Transforms, err = s.home.served(); err != nil {
+			if c.out.Transforms, err = s.home.stateForServing(); err != nil {
 				c.release()
 				return nil, err
 			}
@@ -108,7 +108,7 @@ func (j *job) changes(whole bool) (*changed, error) {
 }
 
 // release releases the frozen table images. The caller holds the job's mu.
-func (c *changed) release() {
+func (c *deltaCapture) release() {
 	for _, p := range c.pieces {
 		if p.image != nil {
 			p.image.release()
@@ -141,15 +141,15 @@ func (t *table) checkChangesKnown(whole bool) error {
 
 // takeChanges returns the changed rows and the ids that were removed and not inserted again. It then restarts the
 // tracking of changes.
-func (t *table) takeChanges(whole bool, at int) (p piece, gone []uint64) {
+func (t *table) takeChanges(whole bool, at int) (p changedRows, gone []uint64) {
 	p.table = at
-	var rows dirty
+	var rows rowSet
 	if whole {
 		rows, gone = t.since.rows, t.since.gone
 	} else {
 		rows, gone = t.sinceDelta.rows, t.sinceDelta.gone
 	}
-	t.sinceDelta = &changes{}
+	t.sinceDelta = &changeSet{}
 	switch {
 	case t.layout.Average:
 		p.rows = make([]uint32, 0, t.rows())
@@ -176,7 +176,7 @@ func (t *table) takeChanges(whole bool, at int) (p piece, gone []uint64) {
 
 // delta builds the delta from the frozen rows, with the weights that a version would serve. The caller must not hold
 // the job's lock.
-func (c *changed) delta() *delta.Delta {
+func (c *deltaCapture) delta() *delta.Delta {
 	at := uint64(c.out.Examples)
 	total := make([]int, len(c.out.Tables))
 	for _, p := range c.pieces {
@@ -200,7 +200,7 @@ func (c *changed) delta() *delta.Delta {
 				from := len(t.Weights)
 				t.Weights = append(t.Weights, l.Weight(r)...)
 				if l.Average {
-					snapshot.CatchUp(t.Weights[from:], l.Weight(r), l.AverageOf(r), c.decay, at-l.At(r))
+					snapshot.CatchUp(t.Weights[from:], l.Weight(r), l.AveragedWeights(r), c.decay, at-l.AveragedAt(r))
 				}
 			}
 		}

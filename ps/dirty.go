@@ -6,17 +6,17 @@ import (
 	"slices"
 )
 
-// dirty is a set of row numbers, typically the rows of a table that were inserted or changed since some point in time.
+// rowSet is a set of row numbers, typically the rows of a table that were inserted or changed since some point in time.
 // The zero value is the empty set. It grows with the table and uses one bit per row.
 //
 // The method take swaps the set for an empty one, under the job's lock. The returned set no longer changes.
-type dirty struct {
+type rowSet struct {
 	words []uint64
 	n     int
 }
 
 // add inserts row into d and reports whether it was absent before.
-func (d *dirty) add(row int) bool {
+func (d *rowSet) add(row int) bool {
 	w, bit := row>>6, uint64(1)<<(row&63)
 	if w >= len(d.words) {
 		// Tables grow one row at a time, so grow the set by at least a quarter.
@@ -31,13 +31,13 @@ func (d *dirty) add(row int) bool {
 }
 
 // has reports whether row is in d.
-func (d *dirty) has(row int) bool {
+func (d *rowSet) has(row int) bool {
 	w := row >> 6
 	return w < len(d.words) && d.words[w]&(1<<(row&63)) != 0
 }
 
 // remove takes row out of d.
-func (d *dirty) remove(row int) {
+func (d *rowSet) remove(row int) {
 	if d.has(row) {
 		d.words[row>>6] &^= 1 << (row & 63)
 		d.n--
@@ -45,7 +45,7 @@ func (d *dirty) remove(row int) {
 }
 
 // minus takes the rows of o out of d.
-func (d *dirty) minus(o *dirty) {
+func (d *rowSet) minus(o *rowSet) {
 	for i := range min(len(d.words), len(o.words)) {
 		d.n -= bits.OnesCount64(d.words[i] & o.words[i])
 		d.words[i] &^= o.words[i]
@@ -53,13 +53,13 @@ func (d *dirty) minus(o *dirty) {
 }
 
 // clone returns a copy of d.
-func (d *dirty) clone() dirty { return dirty{slices.Clone(d.words), d.n} }
+func (d *rowSet) clone() rowSet { return rowSet{slices.Clone(d.words), d.n} }
 
 // len returns the number of rows in d.
-func (d *dirty) len() int { return d.n }
+func (d *rowSet) len() int { return d.n }
 
 // merge puts the rows of o into d.
-func (d *dirty) merge(o *dirty) {
+func (d *rowSet) merge(o *rowSet) {
 	if len(o.words) > len(d.words) {
 		d.words = append(d.words, make([]uint64, len(o.words)-len(d.words))...)
 	}
@@ -71,14 +71,14 @@ func (d *dirty) merge(o *dirty) {
 
 // take returns the rows of d and leaves d empty. It allocates nothing: d grows again as rows
 // are added.
-func (d *dirty) take() *dirty {
+func (d *rowSet) take() *rowSet {
 	t := *d
-	*d = dirty{}
+	*d = rowSet{}
 	return &t
 }
 
 // rows yields the rows of d in ascending order.
-func (d *dirty) rows() iter.Seq[int] {
+func (d *rowSet) rows() iter.Seq[int] {
 	return func(yield func(int) bool) {
 		for i, w := range d.words {
 			for ; w != 0; w &= w - 1 {
@@ -90,10 +90,10 @@ func (d *dirty) rows() iter.Seq[int] {
 	}
 }
 
-// changes records the insertions, updates and removals in a table since some point in time. A table updates every
+// changeSet records the insertions, updates and removals in a table since some point in time. A table updates every
 // changes value that was passed to track, so several observers can watch it independently.
-type changes struct {
-	rows dirty    // rows that were inserted or updated and still exist
+type changeSet struct {
+	rows rowSet   // rows that were inserted or updated and still exist
 	gone []uint64 // ids of removed rows, in order of removal; they may have been inserted again
 	lost bool     // more than maxGone rows were removed, so the record is incomplete
 }
@@ -102,7 +102,7 @@ type changes struct {
 // not notified when a copy is abandoned.
 const maxGone = 1 << 20
 
-func (c *changes) removed(row int, id uint64) {
+func (c *changeSet) removed(row int, id uint64) {
 	c.rows.remove(row)
 	if c.lost = c.lost || len(c.gone) == maxGone; c.lost {
 		c.gone = nil
@@ -112,11 +112,11 @@ func (c *changes) removed(row int, id uint64) {
 }
 
 // len returns the number of changed rows plus the number of removed ids.
-func (c *changes) len() int { return c.rows.len() + len(c.gone) }
+func (c *changeSet) len() int { return c.rows.len() + len(c.gone) }
 
 // take returns the changes and leaves c empty.
-func (c *changes) take() *changes {
+func (c *changeSet) take() *changeSet {
 	t := *c
-	*c = changes{}
+	*c = changeSet{}
 	return &t
 }

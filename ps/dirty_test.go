@@ -15,7 +15,7 @@ import (
 // TestDirtyIsASet compares dirty with a map.
 func TestDirtyIsASet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var d dirty
+		var d rowSet
 		want := map[int]bool{}
 		row := rapid.IntRange(0, 700)
 		for range rapid.IntRange(0, 60).Draw(t, "steps") {
@@ -27,7 +27,7 @@ func TestDirtyIsASet(t *testing.T) {
 				}
 				want[r] = true
 			case 8:
-				var o dirty
+				var o rowSet
 				for _, r := range rapid.SliceOfN(row, 0, 20).Draw(t, "merged") {
 					o.add(r)
 					want[r] = true
@@ -62,14 +62,14 @@ func TestTablesTrackWhatChanges(t *testing.T) {
 			tab.apply(id, []float32{1}, 1, 0, 1)
 		}
 	}
-	ids := func(c *changes) (out []uint64) {
+	ids := func(c *changeSet) (out []uint64) {
 		for row := range c.rows.rows() {
 			out = append(out, tab.id(row))
 		}
 		slices.Sort(out)
 		return out
 	}
-	var early, late changes
+	var early, late changeSet
 	tab.track(&early)
 	apply(1, 2, 3)
 	tab.track(&late)

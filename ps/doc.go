@@ -13,11 +13,11 @@
 // which requests wait (pulls of the next round, pushes of an incomplete round, a snapshot whose cut
 // is not reached). At staleness 0 a round is applied in partition order once all its pushes have
 // arrived, so the result does not depend on arrival order. From edition 3 of the rules on, the
-// gradients of a round are summed and the optimizer takes one step (sum.go). A pull inserts
+// gradients of a round are summed and the optimizer takes one step (round_sum.go). A pull inserts
 // nothing: an unknown id reads as its initial values, and only a push creates its row.
 //
 // job.go carries out the Core's effects, under one lock per job. table.go and block.go hold the
-// parameters; cells.go stores a table's rows, index.go finds them, and lookup.go finds many at
+// parameters; row_store.go stores a table's rows, index.go finds them, and lookup.go finds many at
 // once. server.go follows assignments and restores snapshots. Server implements wire.PS in process.
 // Register exposes one over gRPC (grpc.go) and NewClient connects to it (client.go);
 // docs/format/rpc.md describes the messages.

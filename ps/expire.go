@@ -20,8 +20,8 @@ const maxUses = 1 << 24
 // In a row's use word, the lowest bit is set once an expiry scan has visited the row. The other bits count the batches
 // that have updated the row since the last scan.
 
-// used counts an update of a row.
-func (t *table) used(row []float32) { countUse(&row[t.width-1]) }
+// countRowUse counts an update of a row.
+func (t *table) countRowUse(row []float32) { countUse(&row[t.width-1]) }
 
 // countUse counts an update in a row's use word, which is its last value.
 func countUse(word *float32) {
@@ -39,7 +39,7 @@ func slicesScanned(every, examples int64) int64 {
 // expire scans the slices that become due with a batch of k examples, and removes their rows that were used too rarely.
 // before is the number of examples that the job trained before the batch.
 func (t *table) expire(before, k int64) {
-	if t.fades() {
+	if t.hasFadingCounts() {
 		t.removeFaded(before, k)
 	}
 	if !t.layout.Uses || k <= 0 {
@@ -48,13 +48,13 @@ func (t *table) expire(before, k int64) {
 	from, to := slicesScanned(t.layout.Expire.Every, before), slicesScanned(t.layout.Expire.Every, before+k)
 	least := max(1, uint32(t.layout.Expire.Uses))
 	for n := max(from, to-slicesOfRows); n < to; n++ {
-		t.scanSlice(uint32(n%slicesOfRows), func(row int) bool { return t.unused(row, least) })
+		t.scanSlice(uint32(n%slicesOfRows), func(row int) bool { return t.isExpired(row, least) })
 	}
 }
 
-// unused reports whether a scanned row has expired. If it has not, its use count is reset.
-func (t *table) unused(row int, least uint32) bool {
-	if uses := t.layout.UsesOf(t.row(row)); uses&1 == 1 && uses>>1 < least {
+// isExpired reports whether a scanned row has expired. If it has not, its use count is reset.
+func (t *table) isExpired(row int, least uint32) bool {
+	if uses := t.layout.UsageBits(t.row(row)); uses&1 == 1 && uses>>1 < least {
 		return true
 	}
 	r := t.writable(row)
@@ -69,7 +69,7 @@ func (t *table) unused(row int, least uint32) bool {
 // reads only some segments, and few rows outside the slice.
 func (t *table) scanSlice(slice uint32, goes func(row int) bool) {
 	const low = 4 // number of slice bits that select the segment
-	c := candidates{t: t, low: uint64(slice & (1<<low - 1)), goes: goes}
+	c := expiryCandidates{t: t, low: uint64(slice & (1<<low - 1)), goes: goes}
 	x := &t.index
 	at, step := int(c.low), 1<<low
 	for i := at & (len(x.dir) - 1); i < len(x.dir); i += step {
@@ -77,7 +77,7 @@ func (t *table) scanSlice(slice uint32, goes func(row int) bool) {
 		if i >= 1<<max(s.depth, low) {
 			continue // the segment was already scanned through a lower directory entry
 		}
-		lines := linesOf(&x.dir[i])
+		lines := bucketsOf(&x.dir[i])
 		for l := range lines {
 			in := &lines[l]
 			lo, hi := in.matchUpper(uint8(slice >> low))
@@ -95,9 +95,9 @@ func (t *table) scanSlice(slice uint32, goes func(row int) bool) {
 	}
 }
 
-// candidates collects rows that may belong to the slice being scanned, so that their ids can be prefetched together. In
+// expiryCandidates collects rows that may belong to the slice being scanned, so that their ids can be prefetched together. In
 // a table with few segments most candidates are outside the slice, and each would otherwise cost a cache miss.
-type candidates struct {
+type expiryCandidates struct {
 	t    *table
 	low  uint64 // lowest 4 hash bits of the rows in the slice
 	goes func(row int) bool
@@ -107,7 +107,7 @@ type candidates struct {
 }
 
 // add collects the row of an index entry, unless the entry is free.
-func (c *candidates) add(l *line, entry int) {
+func (c *expiryCandidates) add(l *indexBucket, entry int) {
 	if l.tag(entry) == 0 {
 		return
 	}
@@ -118,7 +118,7 @@ func (c *candidates) add(l *line, entry int) {
 }
 
 // flush checks the collected rows and appends the expired ones to c.due.
-func (c *candidates) flush() {
+func (c *expiryCandidates) flush() {
 	var weights [blockRows]*float32
 	kernel.ProbeCells(weights[:c.n], &c.t.Cells, c.rows[:c.n], 4*idFloats)
 	for i, row := range c.rows[:c.n] {
@@ -132,14 +132,14 @@ func (c *candidates) flush() {
 
 // matchUpper returns bit masks of the entries whose tag has the given upper 4 bits. If upper is 0, free entries match
 // too.
-func (l *line) matchUpper(upper uint8) (lo, hi uint64) {
+func (l *indexBucket) matchUpper(upper uint8) (lo, hi uint64) {
 	const halves = 0xf0f0f0f0f0f0f0f0
-	return (&line{Tags: [2]uint64{l.Tags[0] & halves, l.Tags[1] & halves}}).match(upper << 4)
+	return (&indexBucket{Tags: [2]uint64{l.Tags[0] & halves, l.Tags[1] & halves}}).match(upper << 4)
 }
 
-// fades reports whether the table holds counts that fade.
-func (t *table) fades() bool {
-	_, ok := t.rule.(engine.Fading)
+// hasFadingCounts reports whether the table holds counts that fade.
+func (t *table) hasFadingCounts() bool {
+	_, ok := t.rule.(engine.DecayingCountRule)
 	return ok
 }
 
@@ -156,6 +156,6 @@ func (t *table) removeFaded(before, k int64) {
 			now = max(now, engine.TickOf(t.row(row)))
 			return false
 		})
-		t.scanSlice(uint32(n%slicesOfRows), func(row int) bool { return engine.CountAt(t.row(row), now) < engine.Forgotten })
+		t.scanSlice(uint32(n%slicesOfRows), func(row int) bool { return engine.DecayedCountAt(t.row(row), now) < engine.Forgotten })
 	}
 }

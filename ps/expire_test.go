@@ -176,8 +176,8 @@ func TestCopiesLoseRowsToo(t *testing.T) {
 		l.Uses, l.Values = true, quant.Names()[rng.IntN(4)]
 		m := &model.Model{Layout: snapshot.Layout{Tables: []snapshot.TableLayout{l}}}
 		shardOf := func() *shard { return &shard{tables: []*table{newTable(l, r, 0, seed, 0, 1)}} }
-		j := &job{model: m, shards: []*shard{shardOf()}, handouts: map[int]*handout{}}
-		from, to := j.shards[0].tables[0], &arrival{model: m, shard: shardOf()}
+		j := &job{model: m, shards: []*shard{shardOf()}, handouts: map[int]*outgoingShard{}}
+		from, to := j.shards[0].tables[0], &incomingShard{model: m, shard: shardOf()}
 		change := func() {
 			for range rng.IntN(200) {
 				id := rng.Uint64N(150)
@@ -195,23 +195,23 @@ func TestCopiesLoseRowsToo(t *testing.T) {
 			if pass == passes-1 {
 				e.Kind, e.Ledger = core.GiveRest, &wire.Ledger{}
 			}
-			g, err := j.give(e)
+			g, err := j.freezeOutgoingShard(e)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if e.Kind == core.Give {
 				change() // change the table while the copy is being sent
 			}
-			if err := g.send(func() int64 { return 0 }, func(p *wire.Piece) error {
+			if err := g.send(func() int64 { return 0 }, func(p *wire.ShardPiece) error {
 				message, err := pieceMessage(p)
 				if err != nil {
 					return err
 				}
-				got, err := pieceOf(message)
+				got, err := decodePiece(message)
 				if err != nil {
 					return err
 				}
-				return to.take(got)
+				return to.addPiece(got)
 			}); err != nil {
 				t.Fatal(err)
 			}
@@ -241,9 +241,9 @@ func TestAbandonedCopies(t *testing.T) {
 	l := layout(optim.SGD{}, 1, false, 0)
 	l.Uses = true
 	tab := newTable(l, optim.SGD{}, 0, 1, 0, 1)
-	j := &job{model: &model.Model{Layout: snapshot.Layout{Tables: []snapshot.TableLayout{l}}}, shards: []*shard{{tables: []*table{tab}}}, handouts: map[int]*handout{}}
+	j := &job{model: &model.Model{Layout: snapshot.Layout{Tables: []snapshot.TableLayout{l}}}, shards: []*shard{{tables: []*table{tab}}}, handouts: map[int]*outgoingShard{}}
 	give := func(kind core.EffectKind, whole bool) error {
-		g, err := j.give(&core.Effect{Kind: kind, Whole: whole})
+		g, err := j.freezeOutgoingShard(&core.Effect{Kind: kind, Whole: whole})
 		if err == nil {
 			g.release()
 		}
@@ -267,7 +267,7 @@ func TestAbandonedCopies(t *testing.T) {
 // Keys come and go. A table of fading counts keeps the recent ones, and does not grow with the others.
 func TestFadedRowsAreRemoved(t *testing.T) {
 	const batch, halfLife, batches = 512, 1 << 15, 4000
-	r := engine.Fading{}
+	r := engine.DecayingCountRule{}
 	l := layout(r, engine.FadingHead+1, false, 0)
 	l.Init = tidemill.Init{}
 	tab := newTable(l, r, 0, 1, 0, 1)

@@ -42,7 +42,7 @@ type service struct {
 var pulls = sync.Pool{New: func() any { return new(wire.PullReply) }}
 
 // lendPull answers a pull with pooled buffers, which return to the pool once the reply is sent.
-func (s *service) lendPull(ctx context.Context, m *pspb.PullRequest) (*rpc.Lent, error) {
+func (s *service) lendPull(ctx context.Context, m *pspb.PullRequest) (*rpc.ZeroCopyOutgoing, error) {
 	req, err := pullRequest(m)
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func (s *service) lendPull(ctx context.Context, m *pspb.PullRequest) (*rpc.Lent,
 		return nil, err
 	}
 	buffer := packings.Get().(*[]byte)
-	return &rpc.Lent{Message: replyMessage(req, reply, buffer), Done: func() {
+	return &rpc.ZeroCopyOutgoing{Message: replyMessage(req, reply, buffer), Done: func() {
 		pulls.Put(reply)
 		packings.Put(buffer)
 	}}, nil
@@ -152,7 +152,7 @@ func (s *service) Status(ctx context.Context, m *pspb.StatusRequest) (*pspb.Stat
 	return &pspb.StatusReply{Status: data}, nil
 }
 
-func header(m *pspb.Header) (wire.Header, error) {
+func decodeHeader(m *pspb.Header) (wire.Header, error) {
 	h := wire.Header{
 		Job: m.GetJob(), Generation: m.GetGeneration(), Partition: int(m.GetPartition()), Epoch: m.GetEpoch(), Round: m.GetRound(),
 		Routes: m.GetRoutes(),
@@ -183,7 +183,7 @@ func idTables(into [][]uint64, m [][]byte) ([][]uint64, error) {
 	}
 	ids, total := resized(into, len(m)), 0
 	for t, b := range m {
-		if !whole[uint64](b) {
+		if !hasWholeElements[uint64](b) {
 			return nil, tidemill.Invalid("table %d: ids of %d bytes", "send 8 bytes for each id, little-endian", t, len(b))
 		}
 		if total += len(b) / 8; total > maxIDs {
@@ -195,7 +195,7 @@ func idTables(into [][]uint64, m [][]byte) ([][]uint64, error) {
 }
 
 func pullRequest(m *pspb.PullRequest) (*wire.PullRequest, error) {
-	h, err := header(m.GetHeader())
+	h, err := decodeHeader(m.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -212,7 +212,7 @@ var pushes = sync.Pool{New: func() any { return new(wire.PushRequest) }}
 // pushRequest validates m and decodes it into req, reusing req's buffers if they are large enough. req shares no memory
 // with m.
 func pushRequest(req *wire.PushRequest, m *pspb.PushRequest) (err error) {
-	if req.Header, err = header(m.GetHeader()); err != nil {
+	if req.Header, err = decodeHeader(m.GetHeader()); err != nil {
 		return err
 	}
 	req.Range = tidemill.Range{First: m.GetFirst(), Next: m.GetNext()}
@@ -223,7 +223,7 @@ func pushRequest(req *wire.PushRequest, m *pspb.PushRequest) (err error) {
 	if req.Examples < 0 || req.Examples > req.Range.Next-req.Range.First {
 		return tidemill.Invalid("%d examples of range %v", "send at most one example per offset", req.Examples, req.Range)
 	}
-	if req.Members, err = members(m.GetMembers()); err != nil {
+	if req.Members, err = decodeRoundPartitions(m.GetMembers()); err != nil {
 		return err
 	}
 	if req.IDs, err = idTables(req.IDs, m.GetIds()); err != nil {
@@ -246,13 +246,13 @@ func pushRequest(req *wire.PushRequest, m *pspb.PushRequest) (err error) {
 		own := &req.Blocks[i]
 		own.Tensor, own.Index, own.Values = int(b.GetTensor()), int(b.GetIndex()), copyValues(own.Values, b.GetValues())
 	}
-	req.Tag, err = tag(m.GetTag())
+	req.Tag, err = decodeTag(m.GetTag())
 	return err
 }
 
-// members decodes the partitions of a round. They must be strictly ascending, because a round that lists a partition
+// decodeRoundPartitions decodes the partitions of a round. They must be strictly ascending, because a round that lists a partition
 // twice would never complete.
-func members(m []int32) ([]int, error) {
+func decodeRoundPartitions(m []int32) ([]int, error) {
 	if len(m) > maxPartitions {
 		return nil, tidemill.Invalid("a round of %d partitions", "a topic has at most 65536", len(m))
 	}
@@ -267,13 +267,13 @@ func members(m []int32) ([]int, error) {
 }
 
 func checkBlock(b *pspb.Block) error {
-	if n := len(b.GetValues()); b.GetTensor() < 0 || b.GetIndex() < 0 || !whole[float32](b.GetValues()) || n > 4*tidemill.BlockSize {
+	if n := len(b.GetValues()); b.GetTensor() < 0 || b.GetIndex() < 0 || !hasWholeElements[float32](b.GetValues()) || n > 4*tidemill.BlockSize {
 		return tidemill.Invalid("block %d of tensor %d with %d bytes", "send at most 16384 values of 4 bytes, little-endian", b.GetIndex(), b.GetTensor(), n)
 	}
 	return nil
 }
 
-func tag(m *pspb.Tag) (*wire.Tag, error) {
+func decodeTag(m *pspb.Tag) (*wire.Tag, error) {
 	if m == nil {
 		return nil, nil
 	}
@@ -319,7 +319,7 @@ func blockMessages(blocks []wire.Block) []*pspb.Block {
 	}
 	out := make([]*pspb.Block, len(blocks))
 	for i, b := range blocks {
-		out[i] = &pspb.Block{Tensor: int32(b.Tensor), Index: int32(b.Index), Values: rawOf(b.Values)}
+		out[i] = &pspb.Block{Tensor: int32(b.Tensor), Index: int32(b.Index), Values: toRawBytes(b.Values)}
 	}
 	return out
 }

@@ -38,7 +38,7 @@ func (s *service) Changes(m *pspb.ChangesRequest, stream grpc.ServerStreamingSer
 	if err != nil {
 		return err
 	}
-	return cut(b, s.maxMessage, stream.Send)
+	return sendInParts(b, s.maxMessage, stream.Send)
 }
 
 // Changes implements wire.PS.
@@ -49,19 +49,19 @@ func (c *client) Changes(ctx context.Context, req *wire.ChangesRequest, marked f
 		Job: req.Job, Generation: req.Generation, Routes: req.Routes, Number: req.Number, Base: req.Base, Since: req.Since, Round: req.Round, Cut: req.Cut,
 	})
 	if err != nil {
-		return nil, failed("changes", err)
+		return nil, convertRPCError("changes", err)
 	}
 	m, err := stream.Recv()
 	if errors.Is(err, io.EOF) || err == nil && len(m.GetOf()) > 0 {
 		return nil, badReply("changes", "does not confirm the capture")
 	}
 	if err != nil {
-		return nil, failed("changes", err)
+		return nil, convertRPCError("changes", err)
 	}
 	marked()
-	b, err := join(stream.Recv)
+	b, err := joinParts(stream.Recv)
 	if err != nil {
-		return nil, failed("changes", err)
+		return nil, convertRPCError("changes", err)
 	}
 	return delta.Decode(b)
 }

@@ -57,7 +57,7 @@ func (s *service) Copy(m *pspb.CopyRequest, stream grpc.ServerStreamingServer[ps
 	if err := checkShard(req.Job, req.Shard, req.Round, req.Cut); err != nil {
 		return err
 	}
-	return s.ps.Copy(stream.Context(), req, func(p *wire.Piece) error {
+	return s.ps.Copy(stream.Context(), req, func(p *wire.ShardPiece) error {
 		out, err := pieceMessage(p)
 		if err != nil {
 			return err
@@ -67,10 +67,10 @@ func (s *service) Copy(m *pspb.CopyRequest, stream grpc.ServerStreamingServer[ps
 }
 
 // pieceMessage converts p to a message that shares memory with p. The sender must not change p afterwards.
-func pieceMessage(p *wire.Piece) (*pspb.Piece, error) {
+func pieceMessage(p *wire.ShardPiece) (*pspb.Piece, error) {
 	m := &pspb.Piece{
-		Copy: p.Copy, Table: int32(p.Table), Ids: rawOf(p.IDs), Rows: rawOf(p.Rows), Aux: p.Aux, Overflow: p.Overflow, Left: p.Left,
-		Removed: rawOf(p.Removed),
+		Copy: p.Copy, Table: int32(p.Table), Ids: toRawBytes(p.IDs), Rows: toRawBytes(p.Rows), Aux: p.Aux, Overflow: p.Overflow, Left: p.Left,
+		Removed: toRawBytes(p.Removed),
 	}
 	if p.Since != nil {
 		var err error
@@ -80,7 +80,7 @@ func pieceMessage(p *wire.Piece) (*pspb.Piece, error) {
 	}
 	for _, b := range p.Blocks {
 		m.Blocks = append(m.Blocks, &pspb.BlockState{
-			Tensor: int32(b.Tensor), Index: int32(b.Block), At: b.At, Weight: rawOf(b.Weight), State: rawOf(b.State), Average: rawOf(b.Average),
+			Tensor: int32(b.Tensor), Index: int32(b.Block), At: b.At, Weight: toRawBytes(b.Weight), State: toRawBytes(b.State), Average: toRawBytes(b.Average),
 		})
 	}
 	if p.Ledger != nil {
@@ -97,13 +97,13 @@ func (c *client) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
 	if _, err := c.ps.Adopt(ctx, &pspb.AdoptRequest{
 		Job: req.Job, Generation: req.Generation, Routes: req.Routes, Shard: int32(req.Shard), Rest: req.Rest, Round: req.Round, Cut: req.Cut,
 	}); err != nil {
-		return failed("adopt", err)
+		return convertRPCError("adopt", err)
 	}
 	return nil
 }
 
 // Copy implements wire.PS.
-func (c *client) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.Piece) error) error {
+func (c *client) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.ShardPiece) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the stream even if it was not read to the end
 	stream, err := c.ps.Copy(ctx, &pspb.CopyRequest{
@@ -111,7 +111,7 @@ func (c *client) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wi
 		Rest: req.Rest, Round: req.Round, Cut: req.Cut,
 	})
 	if err != nil {
-		return failed("copy", err)
+		return convertRPCError("copy", err)
 	}
 	for {
 		m, err := stream.Recv()
@@ -119,9 +119,9 @@ func (c *client) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wi
 			return nil
 		}
 		if err != nil {
-			return failed("copy", err)
+			return convertRPCError("copy", err)
 		}
-		p, err := pieceOf(m)
+		p, err := decodePiece(m)
 		if err != nil {
 			return err
 		}
@@ -131,32 +131,32 @@ func (c *client) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wi
 	}
 }
 
-// pieceOf validates and decodes m. The result takes ownership of m's byte slices.
-func pieceOf(m *pspb.Piece) (*wire.Piece, error) {
-	if !whole[uint64](m.GetIds()) || !whole[float32](m.GetRows()) || !whole[uint64](m.GetRemoved()) || len(m.GetIds())/8 > maxIDs || len(m.GetRemoved())/8 > maxIDs || m.GetTable() < 0 || m.GetTable() >= maxTables {
+// decodePiece validates and decodes m. The result takes ownership of m's byte slices.
+func decodePiece(m *pspb.Piece) (*wire.ShardPiece, error) {
+	if !hasWholeElements[uint64](m.GetIds()) || !hasWholeElements[float32](m.GetRows()) || !hasWholeElements[uint64](m.GetRemoved()) || len(m.GetIds())/8 > maxIDs || len(m.GetRemoved())/8 > maxIDs || m.GetTable() < 0 || m.GetTable() >= maxTables {
 		return nil, badReply("copy", "has %d bytes of ids and %d of rows for table %d", len(m.GetIds()), len(m.GetRows()), m.GetTable())
 	}
 	if len(m.GetBlocks()) > maxBlocks || len(m.GetAux()) > maxAux || len(m.GetOverflow()) > maxTables || len(m.GetLedger()) > maxLedger || m.GetLeft() < 0 {
 		return nil, badReply("copy", "has %d blocks, %d auxiliary entries and a ledger of %d bytes", len(m.GetBlocks()), len(m.GetAux()), len(m.GetLedger()))
 	}
-	p := &wire.Piece{
-		Copy: m.GetCopy(), Table: int(m.GetTable()), IDs: valuesOf[uint64](m.GetIds()), Rows: valuesOf[float32](m.GetRows()),
+	p := &wire.ShardPiece{
+		Copy: m.GetCopy(), Table: int(m.GetTable()), IDs: fromRawBytes[uint64](m.GetIds()), Rows: fromRawBytes[float32](m.GetRows()),
 		Aux: m.GetAux(), Overflow: m.GetOverflow(), Left: m.GetLeft(),
-		Removed: valuesOf[uint64](m.GetRemoved()),
+		Removed: fromRawBytes[uint64](m.GetRemoved()),
 	}
 	if s := m.GetSince(); s != nil {
 		var err error
-		if p.Since, err = sinceOf(s); err != nil {
+		if p.Since, err = decodeSince(s); err != nil {
 			return nil, err
 		}
 	}
 	for _, b := range m.GetBlocks() {
-		if b.GetTensor() < 0 || b.GetIndex() < 0 || !whole[float32](b.GetWeight()) || !whole[float32](b.GetState()) || !whole[float32](b.GetAverage()) {
+		if b.GetTensor() < 0 || b.GetIndex() < 0 || !hasWholeElements[float32](b.GetWeight()) || !hasWholeElements[float32](b.GetState()) || !hasWholeElements[float32](b.GetAverage()) {
 			return nil, badReply("copy", "has block %d of tensor %d with %d bytes of weights", b.GetIndex(), b.GetTensor(), len(b.GetWeight()))
 		}
 		p.Blocks = append(p.Blocks, snapshot.Block{
 			Tensor: int(b.GetTensor()), Block: int(b.GetIndex()), At: b.GetAt(),
-			Weight: valuesOf[float32](b.GetWeight()), State: valuesOf[float32](b.GetState()), Average: valuesOf[float32](b.GetAverage()),
+			Weight: fromRawBytes[float32](b.GetWeight()), State: fromRawBytes[float32](b.GetState()), Average: fromRawBytes[float32](b.GetAverage()),
 		})
 	}
 	if len(m.GetLedger()) == 0 {
@@ -182,18 +182,18 @@ func sinceMessage(s *wire.Since) (*pspb.Since, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &pspb.Since{Rows: rawOf(s.Rows), Gone: rawOf(s.Gone), Facts: facts}
+	m := &pspb.Since{Rows: toRawBytes(s.Rows), Gone: toRawBytes(s.Gone), Facts: facts}
 	if s.Tried != nil {
-		m.TriedRows, m.TriedGone = rawOf(s.Tried.Rows), rawOf(s.Tried.Gone)
+		m.TriedRows, m.TriedGone = toRawBytes(s.Tried.Rows), toRawBytes(s.Tried.Gone)
 	}
 	return m, nil
 }
 
-// sinceOf validates and decodes m. The result takes ownership of m's byte slices.
-func sinceOf(m *pspb.Since) (*wire.Since, error) {
+// decodeSince validates and decodes m. The result takes ownership of m's byte slices.
+func decodeSince(m *pspb.Since) (*wire.Since, error) {
 	ids := [...][]byte{m.GetRows(), m.GetGone(), m.GetTriedRows(), m.GetTriedGone()}
 	for _, b := range ids {
-		if !whole[uint64](b) || len(b)/8 > maxSinceIDs {
+		if !hasWholeElements[uint64](b) || len(b)/8 > maxSinceIDs {
 			return nil, badReply("copy", "has %d bytes of ids that changed", len(b))
 		}
 	}
@@ -204,9 +204,9 @@ func sinceOf(m *pspb.Since) (*wire.Since, error) {
 	if err := json.Unmarshal(m.GetFacts(), s); err != nil {
 		return nil, badReply("copy", "has snapshot metadata with invalid JSON (%v)", err)
 	}
-	s.Rows, s.Gone = valuesOf[uint64](ids[0]), valuesOf[uint64](ids[1])
+	s.Rows, s.Gone = fromRawBytes[uint64](ids[0]), fromRawBytes[uint64](ids[1])
 	if s.Tried != nil {
-		s.Tried.Rows, s.Tried.Gone = valuesOf[uint64](ids[2]), valuesOf[uint64](ids[3])
+		s.Tried.Rows, s.Tried.Gone = fromRawBytes[uint64](ids[2]), fromRawBytes[uint64](ids[3])
 	}
 	return s, nil
 }

@@ -30,8 +30,8 @@ const (
 	maxWhole = math.MaxInt32
 )
 
-// cut sends b in parts. Each part fits into a message of the given maximum size, in bytes.
-func cut(b []byte, most int, send func(*pspb.Part) error) error {
+// sendInParts sends b in parts. Each part fits into a message of the given maximum size, in bytes.
+func sendInParts(b []byte, most int, send func(*pspb.Part) error) error {
 	if len(b) > maxWhole {
 		return tidemill.Invalid("a message of %d bytes", "use smaller batches, or more parameter servers", len(b))
 	}
@@ -45,8 +45,8 @@ func cut(b []byte, most int, send func(*pspb.Part) error) error {
 	}
 }
 
-// join reassembles a message that was split into parts. It returns an error unless all bytes arrive.
-func join(recv func() (*pspb.Part, error)) ([]byte, error) {
+// joinParts reassembles a message that was split into parts. It returns an error unless all bytes arrive.
+func joinParts(recv func() (*pspb.Part, error)) ([]byte, error) {
 	p, err := recv()
 	if errors.Is(err, io.EOF) {
 		return nil, tidemill.Invalid("a split message has no parts", "send its bytes, with the total size in the first part")
@@ -81,9 +81,9 @@ func join(recv func() (*pspb.Part, error)) ([]byte, error) {
 	return b, nil
 }
 
-// receive reassembles a message from its parts and decodes it into m.
-func receive(recv func() (*pspb.Part, error), m proto.Message) error {
-	b, err := join(recv)
+// receiveInParts reassembles a message from its parts and decodes it into m.
+func receiveInParts(recv func() (*pspb.Part, error), m proto.Message) error {
+	b, err := joinParts(recv)
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func receive(recv func() (*pspb.Part, error), m proto.Message) error {
 // PullParts implements pspb.PSServer.
 func (s *service) PullParts(stream grpc.BidiStreamingServer[pspb.Part, pspb.Part]) error {
 	m := new(pspb.PullRequest)
-	if err := receive(stream.Recv, m); err != nil {
+	if err := receiveInParts(stream.Recv, m); err != nil {
 		return err
 	}
 	req, err := pullRequest(m)
@@ -111,13 +111,13 @@ func (s *service) PullParts(stream grpc.BidiStreamingServer[pspb.Part, pspb.Part
 	if err != nil {
 		return err
 	}
-	return cut(b, s.maxMessage, stream.Send)
+	return sendInParts(b, s.maxMessage, stream.Send)
 }
 
 // PushParts implements pspb.PSServer.
 func (s *service) PushParts(stream grpc.ClientStreamingServer[pspb.Part, pspb.PushReply]) error {
 	m := new(pspb.PushRequest)
-	if err := receive(stream.Recv, m); err != nil {
+	if err := receiveInParts(stream.Recv, m); err != nil {
 		return err
 	}
 	reply, err := s.Push(stream.Context(), m)
@@ -132,13 +132,13 @@ func (c *client) pullParts(ctx context.Context, m *pspb.PullRequest, req *wire.P
 	defer cancel() // closes the stream even if it was not read to the end
 	stream, err := c.ps.PullParts(ctx)
 	if err != nil {
-		return failed("pull", err)
+		return convertRPCError("pull", err)
 	}
 	if err := c.send(m, stream); err != nil {
-		return failed("pull", err)
+		return convertRPCError("pull", err)
 	}
 	reply := new(pspb.PullReply)
-	if err := receive(stream.Recv, reply); err != nil {
+	if err := receiveInParts(stream.Recv, reply); err != nil {
 		return failedParts("pull", err)
 	}
 	return pullReply(reply, req, into)
@@ -149,10 +149,10 @@ func (c *client) pushParts(ctx context.Context, m *pspb.PushRequest) error {
 	defer cancel()
 	stream, err := c.ps.PushParts(ctx)
 	if err != nil {
-		return failed("push", err)
+		return convertRPCError("push", err)
 	}
 	if err := c.send(m, stream); err != nil {
-		return failed("push", err)
+		return convertRPCError("push", err)
 	}
 	if _, err := stream.CloseAndRecv(); err != nil {
 		return failedParts("push", err)
@@ -171,7 +171,7 @@ type sender interface {
 func (c *client) send(m proto.Message, to sender) error {
 	b, err := proto.Marshal(m)
 	if err == nil {
-		err = cut(b, c.maxMessage, to.Send)
+		err = sendInParts(b, c.maxMessage, to.Send)
 	}
 	if errors.Is(err, io.EOF) {
 		return nil
@@ -188,5 +188,5 @@ func failedParts(op string, err error) error {
 	if status.Code(err) == codes.Unimplemented {
 		return fmt.Errorf("%s: the batch exceeds the message size limit, and a parameter server of an earlier release does not accept split messages (upgrade it, or use smaller batches): %w", op, tidemill.ErrInvalid)
 	}
-	return failed(op, err)
+	return convertRPCError(op, err)
 }

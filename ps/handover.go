@@ -15,32 +15,32 @@ import (
 	"github.com/tidemill/tidemill/ps/core"
 )
 
-// arrival is a shard that is being copied to this server. At most one goroutine fetches it at a time, and owns it until
+// incomingShard is a shard that is being copied to this server. At most one goroutine fetches it at a time, and owns it until
 // the shard is installed or discarded.
-type arrival struct {
+type incomingShard struct {
 	model  *model.Model
 	shard  *shard
 	since  []*wire.Since      // changes since the last snapshots as sent by the old owner, indexed by table; nil if none
 	cancel context.CancelFunc // cancels the fetch in progress
 }
 
-// handout is a shard that another server is copying. It tracks each table's changes since the last copy request. The
+// outgoingShard is a shard that another server is copying. It tracks each table's changes since the last copy request. The
 // job's mu guards it.
-type handout struct {
+type outgoingShard struct {
 	shard *shard
-	since []*changes
+	since []*changeSet
 }
 
 // frozenShard is the frozen state of a shard that one reply to a copy request sends.
 type frozenShard struct {
 	copy     uint64
-	images   []*image
-	only     []*changes // changes to send, indexed by table; nil to send all rows
+	images   []*frozenTable
+	only     []*changeSet // changes to send, indexed by table; nil to send all rows
 	blocks   []snapshot.Block
 	aux      map[string][]byte
 	overflow []int64
 	ledger   *wire.Ledger
-	since    []*changes
+	since    []*changeSet
 	stored   []*wire.Since // changes since the last snapshots, indexed by table
 }
 
@@ -56,7 +56,7 @@ const pieceValues = 1 << 16
 
 // Adopt implements wire.PS.
 func (s *Server) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
-	j, err := s.own(req.Job)
+	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
 		return err
 	}
@@ -64,12 +64,12 @@ func (s *Server) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
 	if req.Rest {
 		ev.Kind, ev.Round, ev.Cut = core.Settle, req.Round, req.Cut
 	}
-	return j.do(ctx, ev, &call{done: make(chan error, 1)})
+	return j.callAndWait(ctx, ev, &call{done: make(chan error, 1)})
 }
 
 // Copy implements wire.PS.
-func (s *Server) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.Piece) error) error {
-	j, err := s.own(req.Job)
+func (s *Server) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.ShardPiece) error) error {
+	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (s *Server) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wi
 		ev.Kind, ev.Round, ev.Cut = core.CopyRest, req.Round, req.Cut
 	}
 	c := &call{done: make(chan error, 1)}
-	if err := j.do(ctx, ev, c); err != nil {
+	if err := j.callAndWait(ctx, ev, c); err != nil {
 		return err
 	}
 	defer func() {
@@ -97,22 +97,22 @@ func (s *Server) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wi
 	return c.frozen.send(left, piece)
 }
 
-// give freezes the rows of a shard that must be sent to the server that is copying it, as the effect e requests. The
+// freezeOutgoingShard freezes the rows of a shard that must be sent to the server that is copying it, as the effect e requests. The
 // caller holds mu.
-func (j *job) give(e *core.Effect) (*frozenShard, error) {
+func (j *job) freezeOutgoingShard(e *core.Effect) (*frozenShard, error) {
 	sh := j.shards[e.Shard]
 	h := j.handouts[e.Shard]
 	if e.Kind == core.Give && e.Whole {
-		j.forget(e.Shard)
-		h = &handout{shard: sh}
+		j.untrackOutgoingShard(e.Shard)
+		h = &outgoingShard{shard: sh}
 		for _, t := range sh.tables {
-			c := &changes{}
+			c := &changeSet{}
 			t.track(c)
 			h.since = append(h.since, c)
 		}
 		j.handouts[e.Shard] = h
 	}
-	if slices.ContainsFunc(h.since, func(c *changes) bool { return c.lost }) {
+	if slices.ContainsFunc(h.since, func(c *changeSet) bool { return c.lost }) {
 		return nil, fmt.Errorf("ps: shard %d has changed too much since it was copied: %w", e.Shard, tidemill.ErrConflict)
 	}
 	g := &frozenShard{copy: e.Copy, since: h.since, ledger: e.Ledger}
@@ -127,7 +127,7 @@ func (j *job) give(e *core.Effect) (*frozenShard, error) {
 		return g, nil
 	}
 	for _, t := range sh.tables {
-		g.stored = append(g.stored, t.compared())
+		g.stored = append(g.stored, t.exportChanges())
 	}
 	for _, b := range sh.blocks {
 		b.shared = true
@@ -153,8 +153,8 @@ func (g *frozenShard) release() {
 	}
 }
 
-// forget stops tracking the changes of a shard that was being copied. The caller holds mu.
-func (j *job) forget(shard int) {
+// untrackOutgoingShard stops tracking the changes of a shard that was being copied. The caller holds mu.
+func (j *job) untrackOutgoingShard(shard int) {
 	h := j.handouts[shard]
 	if h == nil {
 		return
@@ -166,12 +166,12 @@ func (j *job) forget(shard int) {
 }
 
 // send passes the frozen state to the callback in pieces. The pieces do not share buffers with each other.
-func (g *frozenShard) send(left func() int64, piece func(*wire.Piece) error) error {
+func (g *frozenShard) send(left func() int64, piece func(*wire.ShardPiece) error) error {
 	for t, m := range g.images {
 		most := max(1, pieceValues/m.width)
 		rows := make([]uint32, 0, most)
 		flush := func() error {
-			p := &wire.Piece{Copy: g.copy, Table: t, Rows: make([]float32, len(rows)*m.width)}
+			p := &wire.ShardPiece{Copy: g.copy, Table: t, Rows: make([]float32, len(rows)*m.width)}
 			for _, row := range rows {
 				p.IDs = append(p.IDs, m.id(int(row)))
 			}
@@ -182,12 +182,12 @@ func (g *frozenShard) send(left func() int64, piece func(*wire.Piece) error) err
 		if g.only != nil {
 			// Send removals before rows, because some removed ids may have been inserted again.
 			for gone := range slices.Chunk(g.only[t].gone, pieceValues/2) {
-				if err := piece(&wire.Piece{Copy: g.copy, Table: t, Removed: gone}); err != nil {
+				if err := piece(&wire.ShardPiece{Copy: g.copy, Table: t, Removed: gone}); err != nil {
 					return err
 				}
 			}
 		}
-		for row := range g.numbers(t) {
+		for row := range g.rowNumbers(t) {
 			if rows = append(rows, uint32(row)); len(rows) == most {
 				if err := flush(); err != nil {
 					return err
@@ -201,30 +201,30 @@ func (g *frozenShard) send(left func() int64, piece func(*wire.Piece) error) err
 		}
 	}
 	if g.ledger == nil {
-		return piece(&wire.Piece{Copy: g.copy, Left: left()})
+		return piece(&wire.ShardPiece{Copy: g.copy, Left: left()})
 	}
 	for t, s := range g.stored {
 		if s != nil {
-			if err := piece(&wire.Piece{Copy: g.copy, Table: t, Since: s}); err != nil {
+			if err := piece(&wire.ShardPiece{Copy: g.copy, Table: t, Since: s}); err != nil {
 				return err
 			}
 		}
 	}
 	const some = 16
 	for blocks := range slices.Chunk(g.blocks, some) {
-		if err := piece(&wire.Piece{Copy: g.copy, Blocks: blocks}); err != nil {
+		if err := piece(&wire.ShardPiece{Copy: g.copy, Blocks: blocks}); err != nil {
 			return err
 		}
 	}
-	return piece(&wire.Piece{Copy: g.copy, Aux: g.aux, Overflow: g.overflow, Ledger: g.ledger})
+	return piece(&wire.ShardPiece{Copy: g.copy, Aux: g.aux, Overflow: g.overflow, Ledger: g.ledger})
 }
 
-// numbers yields the numbers of the rows to send for a table.
-func (g *frozenShard) numbers(table int) iter.Seq[int] {
+// rowNumbers yields the numbers of the rows to send for a table.
+func (g *frozenShard) rowNumbers(table int) iter.Seq[int] {
 	if g.only != nil {
 		return g.only[table].rows.rows()
 	}
-	return g.images[table].numbers()
+	return g.images[table].rowNumbers()
 }
 
 // put sets the row of id, inserting it if necessary.
@@ -237,16 +237,16 @@ func (t *table) put(id uint64, values []float32) {
 	t.add(id, values)
 }
 
-// fetch starts a Fetch or FetchRest effect in the background and returns at once. The result is reported to the core as
+// startShardFetch starts a Fetch or FetchRest effect in the background and returns at once. The result is reported to the core as
 // an event. The caller holds mu.
-func (s *Server) fetch(ctx context.Context, j *job, a *tidemill.Assignment, e core.Effect) {
+func (s *Server) startShardFetch(ctx context.Context, j *job, a *tidemill.Assignment, e core.Effect) {
 	ctx, cancel := context.WithCancel(ctx)
 	r := j.arrivals[e.Shard]
 	if e.Kind == core.Fetch {
 		if r != nil {
 			r.cancel() // the old fetch ends on its own, and its result is ignored
 		}
-		r = &arrival{}
+		r = &incomingShard{}
 		j.arrivals[e.Shard] = r
 	}
 	r.cancel = cancel
@@ -272,7 +272,7 @@ func (s *Server) fetch(ctx context.Context, j *job, a *tidemill.Assignment, e co
 }
 
 // receive copies the shard from its owner into r, and sets ev.Copy or ev.Ledger.
-func (s *Server) receive(ctx context.Context, r *arrival, m *model.Model, a *tidemill.Assignment, e *core.Effect, ev *core.Event) error {
+func (s *Server) receive(ctx context.Context, r *incomingShard, m *model.Model, a *tidemill.Assignment, e *core.Effect, ev *core.Event) error {
 	owner, ok := a.Members[a.Shards[e.Shard].Member]
 	if !ok || s.cfg.Peer == nil {
 		return fmt.Errorf("ps: shard %d has no reachable owner: %w", e.Shard, tidemill.ErrUnavailable)
@@ -287,7 +287,7 @@ func (s *Server) receive(ctx context.Context, r *arrival, m *model.Model, a *tid
 			if err != nil {
 				return err
 			}
-			if m, err = model.CompileIn(ctx, s.cfg.Bucket, &a.Spec, schema, engine.Options{Profile: a.Profile}); err != nil {
+			if m, err = model.CompileFromStore(ctx, s.cfg.Bucket, &a.Spec, schema, engine.Options{Profile: a.Profile}); err != nil {
 				return err
 			}
 		}
@@ -300,9 +300,9 @@ func (s *Server) receive(ctx context.Context, r *arrival, m *model.Model, a *tid
 	before := int64(-1)
 	for pass := 1; ; pass++ {
 		var left int64
-		err := peer.Copy(ctx, req, func(p *wire.Piece) error {
+		err := peer.Copy(ctx, req, func(p *wire.ShardPiece) error {
 			ev.Copy, left, ev.Ledger = p.Copy, p.Left, p.Ledger
-			return r.take(p)
+			return r.addPiece(p)
 		})
 		if err != nil {
 			return err
@@ -321,8 +321,8 @@ func (s *Server) receive(ctx context.Context, r *arrival, m *model.Model, a *tid
 	}
 }
 
-// take adds a received chunk of data to the shard that is being copied to this server.
-func (r *arrival) take(p *wire.Piece) error {
+// addPiece adds a received chunk of data to the shard that is being copied to this server.
+func (r *incomingShard) addPiece(p *wire.ShardPiece) error {
 	if p.Table < 0 || p.Table > len(r.shard.tables) || p.Table == len(r.shard.tables) && (len(p.IDs)+len(p.Removed) > 0 || p.Since != nil) {
 		return fmt.Errorf("ps: handover: rows for table %d, but the model has %d tables: %w", p.Table, len(r.shard.tables), tidemill.ErrCorrupt)
 	}
@@ -367,8 +367,8 @@ func (r *arrival) take(p *wire.Piece) error {
 	return nil
 }
 
-// discard drops the fetched copy of a shard. The caller holds mu.
-func (j *job) discard(shard int) {
+// discardFetchedShard drops the fetched copy of a shard. The caller holds mu.
+func (j *job) discardFetchedShard(shard int) {
 	if r := j.arrivals[shard]; r != nil {
 		r.cancel()
 		delete(j.arrivals, shard)
@@ -385,15 +385,15 @@ func (j *job) install(number int, whole bool) {
 		j.shardCount.Store(int32(len(j.shards)))
 	}
 	for i, t := range r.shard.tables {
-		if whole || i >= len(r.since) || r.since[i] == nil || !t.resume(r.since[i]) {
-			t.since.forget()
+		if whole || i >= len(r.since) || r.since[i] == nil || !t.importChanges(r.since[i]) {
+			t.since.dropBase()
 		}
 	}
-	j.set(number, r.shard)
+	j.setShard(number, r.shard)
 }
 
-// set adds the shard s to this server, or removes the shard if s is nil. The caller holds mu.
-func (j *job) set(number int, s *shard) {
+// setShard adds the shard s to this server, or removes the shard if s is nil. The caller holds mu.
+func (j *job) setShard(number int, s *shard) {
 	j.shards[number] = s
 	j.owned = j.owned[:0]
 	for _, s := range j.shards {

@@ -24,7 +24,7 @@ func FuzzPiece(f *testing.F) {
 		if rest {
 			req.Copy = 1
 		}
-		must(f, seed.ps[0].Copy(context.Background(), req, func(p *wire.Piece) error {
+		must(f, seed.ps[0].Copy(context.Background(), req, func(p *wire.ShardPiece) error {
 			m, err := pieceMessage(p)
 			must(f, err)
 			f.Add(marshal(f, m))
@@ -36,14 +36,14 @@ func FuzzPiece(f *testing.F) {
 		if proto.Unmarshal(data, &m) != nil {
 			return
 		}
-		p, err := pieceOf(&m)
+		p, err := decodePiece(&m)
 		if err == nil {
 			s := newShard(w.model, 0, w.spec.Shards)
-			r := &arrival{model: w.model, shard: s, since: make([]*wire.Since, len(s.tables))}
-			if err = r.take(p); err == nil {
+			r := &incomingShard{model: w.model, shard: s, since: make([]*wire.Since, len(s.tables))}
+			if err = r.addPiece(p); err == nil {
 				for i, tab := range s.tables {
 					if r.since[i] != nil {
-						tab.resume(r.since[i])
+						tab.importChanges(r.since[i])
 					}
 				}
 				for _, tab := range s.tables {

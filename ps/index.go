@@ -13,28 +13,28 @@ import (
 // lineSlots is the number of entries in a bucket of the hash index. A bucket fills one cache line.
 const lineSlots = kernel.LineSlots
 
-// line is one cache line of an index. It has twelve entries, each with a tag from the id's hash and a row number. A
+// indexBucket is one cache line of an index. It has twelve entries, each with a tag from the id's hash and a row number. A
 // lookup usually reads one line and then the row.
 //
 // The upper half of Tags[1] counts the rows that overflowed to a later line because this one was full. If the count is
 // 0, a lookup ends at this line.
-type line kernel.Line
+type indexBucket kernel.Line
 
-func (l *line) match(tag uint8) (lo, hi uint64) { return (*kernel.Line)(l).Match(tag) }
+func (l *indexBucket) match(tag uint8) (lo, hi uint64) { return (*kernel.Line)(l).Match(tag) }
 
-// passed returns the number of rows that overflowed to later buckets because this bucket was full.
-func (l *line) passed() uint32 { return uint32(l.Tags[1] >> 32) }
+// overflowCount returns the number of rows that overflowed to later buckets because this bucket was full.
+func (l *indexBucket) overflowCount() uint32 { return uint32(l.Tags[1] >> 32) }
 
-func (l *line) set(entry int, tag uint8, row uint32) {
+func (l *indexBucket) set(entry int, tag uint8, row uint32) {
 	shift := entry & 7 * 8
 	l.Tags[entry>>3] = l.Tags[entry>>3]&^(uint64(0xff)<<shift) | uint64(tag)<<shift
 	l.Rows[entry] = row
 }
 
-func (l *line) tag(entry int) uint8 { return uint8(l.Tags[entry>>3] >> (entry & 7 * 8)) }
+func (l *indexBucket) tag(entry int) uint8 { return uint8(l.Tags[entry>>3] >> (entry & 7 * 8)) }
 
 // place puts a row into the bucket's first free entry. It returns false if the bucket is full.
-func (l *line) place(tag uint8, row uint32) bool {
+func (l *indexBucket) place(tag uint8, row uint32) bool {
 	lo, hi := l.match(0)
 	switch {
 	case lo != 0:
@@ -51,15 +51,15 @@ func (l *line) place(tag uint8, row uint32) bool {
 // ids were crafted to fall into one segment. An insertion moves the entries of at most one segment.
 const segmentLines = 1024
 
-// crowded reports whether an index segment with m buckets (cache lines) and n rows must grow before it takes another
+// segmentMustGrow reports whether an index segment with m buckets (cache lines) and n rows must grow before it takes another
 // row. With more than 7/8 of the entries in use, too many lookups need a second bucket.
-func crowded(m int, n int32) bool { return int(n)*8 >= m*lineSlots*7 }
+func segmentMustGrow(m int, n int32) bool { return int(n)*8 >= m*lineSlots*7 }
 
-// linesOf returns the buckets (cache lines) of the index segment that a directory entry points to. asLines is its
+// bucketsOf returns the buckets (cache lines) of the index segment that a directory entry points to. asLines is its
 // inverse.
-func linesOf(l *kernel.Lines) []line { return unsafe.Slice((*line)(l.First), l.N) }
+func bucketsOf(l *kernel.Lines) []indexBucket { return unsafe.Slice((*indexBucket)(l.First), l.N) }
 
-func asLines(in []line, segment uint32) kernel.Lines {
+func asLines(in []indexBucket, segment uint32) kernel.Lines {
 	return kernel.Lines{First: (*kernel.Line)(&in[0]), N: uint32(len(in)), Number: segment}
 }
 
@@ -85,21 +85,21 @@ type index struct {
 }
 
 func newIndex() index {
-	return index{dir: []kernel.Lines{asLines(make([]line, 1), 0)}, segments: make([]segment, 1)}
+	return index{dir: []kernel.Lines{asLines(make([]indexBucket, 1), 0)}, segments: make([]segment, 1)}
 }
 
 // reserve sizes an empty index for n rows, so that inserting them moves no entries.
 func (x *index) reserve(n int) {
 	per := int32(min(n, 1<<31-1))
 	depth := uint8(0)
-	for linesFor(per) > segmentLines {
+	for bucketCountFor(per) > segmentLines {
 		per /= 2
 		depth++
 	}
 	*x = index{dir: make([]kernel.Lines, 1<<depth), depth: depth, segments: make([]segment, 1<<depth), maxMoved: x.maxMoved}
 	for i := range x.segments {
 		x.segments[i] = segment{depth: depth, low: uint32(i)}
-		x.dir[i] = asLines(make([]line, linesFor(per)), uint32(i))
+		x.dir[i] = asLines(make([]indexBucket, bucketCountFor(per)), uint32(i))
 	}
 }
 
@@ -107,19 +107,19 @@ func (x *index) reserve(n int) {
 // shard, and the bits below them give the tag. In the lower half, the lowest bits select the segment and the highest
 // bits select the line.
 
-func tagOf(hash uint64) uint8 { return kernel.TagOf(hash) }
+func tagOf(hash uint64) uint8 { return kernel.HashTag(hash) }
 
-// at returns the buckets (cache lines) of the index segment for a hash, and the index of the first bucket to probe.
-func (x *index) at(hash uint64) (in []line, first int) {
-	in = linesOf(&x.dir[hash&uint64(len(x.dir)-1)])
-	return in, startOf(in, hash)
+// bucketsForHash returns the buckets (cache lines) of the index segment for a hash, and the index of the first bucket to probe.
+func (x *index) bucketsForHash(hash uint64) (in []indexBucket, first int) {
+	in = bucketsOf(&x.dir[hash&uint64(len(x.dir)-1)])
+	return in, firstBucket(in, hash)
 }
 
-func startOf(in []line, hash uint64) int { return kernel.StartOf(hash, len(in)) }
+func firstBucket(in []indexBucket, hash uint64) int { return kernel.FirstProbeLine(hash, len(in)) }
 
 // find returns the row number of id, or -1 if it has no row. hash is the hash of id.
-func (x *index) find(c *cells, id, hash uint64) int {
-	in, i := x.at(hash)
+func (x *index) find(c *rowStore, id, hash uint64) int {
+	in, i := x.bucketsForHash(hash)
 	tag := tagOf(hash)
 	for range in {
 		l := &in[i]
@@ -134,7 +134,7 @@ func (x *index) find(c *cells, id, hash uint64) int {
 				return int(row)
 			}
 		}
-		if l.passed() == 0 {
+		if l.overflowCount() == 0 {
 			return -1
 		}
 		if i++; i == len(in) {
@@ -145,20 +145,20 @@ func (x *index) find(c *cells, id, hash uint64) int {
 }
 
 // insert adds a row whose id is not in the index.
-func (x *index) insert(c *cells, hash uint64, row int) {
+func (x *index) insert(c *rowStore, hash uint64, row int) {
 	d := &x.dir[hash&uint64(len(x.dir)-1)]
-	if s := &x.segments[d.Number]; crowded(int(d.N), s.n) {
+	if s := &x.segments[d.Number]; segmentMustGrow(int(d.N), s.n) {
 		x.grow(c, d.Number)
 		d = &x.dir[hash&uint64(len(x.dir)-1)]
 	}
 	x.segments[d.Number].n++
-	put(linesOf(d), hash, uint32(row))
+	insertInBuckets(bucketsOf(d), hash, uint32(row))
 }
 
-// put inserts a row into the buckets of an index segment, which must have a free entry.
-func put(in []line, hash uint64, row uint32) {
+// insertInBuckets inserts a row into the buckets of an index segment, which must have a free entry.
+func insertInBuckets(in []indexBucket, hash uint64, row uint32) {
 	tag := tagOf(hash)
-	for i := startOf(in, hash); ; {
+	for i := firstBucket(in, hash); ; {
 		if in[i].place(tag, row) {
 			return
 		}
@@ -173,8 +173,8 @@ func put(in []line, hash uint64, row uint32) {
 func (x *index) remove(hash uint64, row int) {
 	d := &x.dir[hash&uint64(len(x.dir)-1)]
 	x.segments[d.Number].n--
-	tag, in := tagOf(hash), linesOf(d)
-	for i := startOf(in, hash); ; {
+	tag, in := tagOf(hash), bucketsOf(d)
+	for i := firstBucket(in, hash); ; {
 		l := &in[i]
 		for e := range lineSlots {
 			if l.Rows[e] == uint32(row) && l.tag(e) == tag {
@@ -190,10 +190,10 @@ func (x *index) remove(hash uint64, row int) {
 }
 
 // grow doubles the number of buckets of an index segment that is too full, or splits the segment.
-func (x *index) grow(c *cells, number uint32) {
+func (x *index) grow(c *rowStore, number uint32) {
 	s := &x.segments[number]
-	old := linesOf(&x.dir[s.low])
-	moved, _ := movings.Get().(*moving)
+	old := bucketsOf(&x.dir[s.low])
+	moved, _ := movings.Get().(*rehashBuffer)
 	defer movings.Put(moved)
 	rows, hashes := moved.collect(c, old)
 	x.maxMoved = max(x.maxMoved, len(rows))
@@ -201,11 +201,11 @@ func (x *index) grow(c *cells, number uint32) {
 	// Grow instead of splitting if the segment is small, or far deeper than the table's size explains. In that case the
 	// ids were crafted to share hash bits, and a split would not separate them.
 	if m <= segmentLines || int(s.depth) >= bits.Len(uint(c.n/segmentLines))+4 {
-		in := make([]line, m)
+		in := make([]indexBucket, m)
 		for i, row := range rows {
-			put(in, hashes[i], row)
+			insertInBuckets(in, hashes[i], row)
 		}
-		x.point(number, in)
+		x.updateDirectory(number, in)
 		return
 	}
 	if s.depth == x.depth {
@@ -225,7 +225,7 @@ func (x *index) grow(c *cells, number uint32) {
 	}
 	x.segments = append(x.segments, other)
 	s = &x.segments[number]
-	pair := [2][]line{make([]line, max(segmentLines, linesFor(s.n))), make([]line, max(segmentLines, linesFor(other.n)))}
+	pair := [2][]indexBucket{make([]indexBucket, max(segmentLines, bucketCountFor(s.n))), make([]indexBucket, max(segmentLines, bucketCountFor(other.n)))}
 	hugepage.Advise(pair[0])
 	hugepage.Advise(pair[1])
 	for i, row := range rows {
@@ -233,26 +233,26 @@ func (x *index) grow(c *cells, number uint32) {
 		if uint32(hashes[i])&bit != 0 {
 			half = 1
 		}
-		put(pair[half], hashes[i], row)
+		insertInBuckets(pair[half], hashes[i], row)
 	}
-	x.point(number, pair[0])
-	x.point(uint32(len(x.segments)-1), pair[1])
+	x.updateDirectory(number, pair[0])
+	x.updateDirectory(uint32(len(x.segments)-1), pair[1])
 }
 
-// linesFor returns the number of buckets (cache lines) to allocate for n rows. Their load is then a fifth below the
+// bucketCountFor returns the number of buckets (cache lines) to allocate for n rows. Their load is then a fifth below the
 // load at which a segment must grow.
-func linesFor(n int32) int { return int(n)*10/(lineSlots*7) + 1 }
+func bucketCountFor(n int32) int { return int(n)*10/(lineSlots*7) + 1 }
 
-// moving is a scratch buffer for the rows of a segment that is growing.
-type moving struct {
+// rehashBuffer is a scratch buffer for the rows of a segment that is growing.
+type rehashBuffer struct {
 	rows   []uint32
 	hashes []uint64
 }
 
-var movings = sync.Pool{New: func() any { return new(moving) }}
+var movings = sync.Pool{New: func() any { return new(rehashBuffer) }}
 
 // collect returns the rows in the given index buckets and the hashes of their ids. The results use m's buffers.
-func (m *moving) collect(c *cells, in []line) (rows []uint32, hashes []uint64) {
+func (m *rehashBuffer) collect(c *rowStore, in []indexBucket) (rows []uint32, hashes []uint64) {
 	rows, hashes = m.rows[:0], m.hashes[:0]
 	for i := range in {
 		l := &in[i]
@@ -278,8 +278,8 @@ func (m *moving) collect(c *cells, in []line) (rows []uint32, hashes []uint64) {
 	return rows, hashes
 }
 
-// point makes the directory entries of an index segment point to the given buckets.
-func (x *index) point(number uint32, in []line) {
+// updateDirectory makes the directory entries of an index segment point to the given buckets.
+func (x *index) updateDirectory(number uint32, in []indexBucket) {
 	s := &x.segments[number]
 	for i := int(s.low); i < len(x.dir); i += 1 << s.depth {
 		x.dir[i] = asLines(in, number)

@@ -29,10 +29,10 @@ func idOfHash(x uint64) uint64 {
 func TestLines(t *testing.T) {
 	const low7 = 0x7f7f7f7f7f7f7f7f
 	rapid.Check(t, func(t *rapid.T) {
-		var l line
+		var l indexBucket
 		var tags [lineSlots]uint8
 		l.Tags[1] = rapid.Uint64().Draw(t, "passed") << 32
-		passed := l.passed()
+		passed := l.overflowCount()
 		for range rapid.IntRange(0, 30).Draw(t, "steps") {
 			e := rapid.IntRange(0, lineSlots-1).Draw(t, "entry")
 			tags[e] = uint8(rapid.SampledFrom([]int{0, 1, 2, 0x7f, 0x80, 0x81, 0xfe, 0xff}).Draw(t, "tag"))
@@ -67,8 +67,8 @@ func TestLines(t *testing.T) {
 					t.Fatalf("tags %v: first with tag %d is row %d, want %d", tags, tag, row[0], want[0])
 				}
 			}
-			if l.passed() != passed {
-				t.Fatalf("%d passed, want %d", l.passed(), passed)
+			if l.overflowCount() != passed {
+				t.Fatalf("%d passed, want %d", l.overflowCount(), passed)
 			}
 		}
 	})
@@ -97,7 +97,7 @@ func TestIndexIsAMap(t *testing.T) {
 			}
 			switch {
 			case !known:
-				row := c.extend(k)
+				row := c.appendRow(k)
 				x.insert(&c, tidemill.Mix(k), row)
 				want[k], ids = row, append(ids, k)
 			case rng.IntN(3) == 0:
@@ -125,7 +125,7 @@ func TestIndexIsAMap(t *testing.T) {
 			return
 		}
 		for _, d := range x.dir { // in an empty index, every bucket's overflow count must be 0
-			lines := linesOf(&d)
+			lines := bucketsOf(&d)
 			for i := range lines {
 				for e := range lineSlots {
 					if l := &lines[i]; l.tag(e) != 0 {
@@ -135,7 +135,7 @@ func TestIndexIsAMap(t *testing.T) {
 			}
 		}
 		for _, d := range x.dir {
-			for i, l := range linesOf(&d) {
+			for i, l := range bucketsOf(&d) {
 				if l.Tags != [2]uint64{} {
 					t.Fatalf("line %d of an index of nothing has tags %x", i, l.Tags)
 				}
@@ -161,7 +161,7 @@ func TestInsertionsMoveLittle(t *testing.T) {
 	}
 	lines := 0
 	for i, s := range tab.index.segments {
-		in := linesOf(&tab.index.dir[s.low])
+		in := bucketsOf(&tab.index.dir[s.low])
 		lines += len(in)
 		if tab.index.dir[s.low].Number != uint32(i) || len(in) > segmentLines {
 			t.Errorf("segment %d has %d lines", i, len(in))

@@ -36,7 +36,9 @@ func NewInline(ctx context.Context, cfg Config, a tidemill.Assignment) (*Inline,
 
 // Learned returns the job's learned state other than parameters, such as feature statistics. It omits the frozen part
 // of that state if the argument shows that the caller already has it; see wire.PullRequest.
-func (s *Inline) Learned(known uint64) ([]byte, error) { return s.j.homeShard().since(known) }
+func (s *Inline) Learned(known uint64) ([]byte, error) {
+	return s.j.homeShard().encodeForWorkers(known)
+}
 
 // Rows copies the served weights of ids in a table to dst [len(ids) × dim].
 func (s *Inline) Rows(table int, dst []float32, ids []uint64) {
@@ -53,7 +55,7 @@ func (s *Inline) Rows(table int, dst []float32, ids []uint64) {
 		}
 		if row >= 0 {
 			r, weights := t.row(row), dst[i*l.Dim:(i+1)*l.Dim]
-			snapshot.CatchUp(weights, weights, l.AverageOf(r), t.decay, uint64(j.core.Examples())-l.At(r))
+			snapshot.CatchUp(weights, weights, l.AveragedWeights(r), t.decay, uint64(j.core.Examples())-l.AveragedAt(r))
 		}
 	}
 }
@@ -69,7 +71,7 @@ func (s *Inline) Dense(dst [][]float32) {
 		case b.At == examples:
 			copy(to, b.Average)
 		default:
-			snapshot.CatchUp(to, b.Weight, b.Average, s.j.model.Decay(), examples-b.At)
+			snapshot.CatchUp(to, b.Weight, b.Average, s.j.model.AveragingDecay(), examples-b.At)
 		}
 	}
 }
@@ -89,7 +91,7 @@ func (s *Inline) Version() (f *snapshot.VersionFiles, err error) {
 	f = &snapshot.VersionFiles{Spec: j.assigned.Spec, SchemaIPC: j.assigned.Schema}
 	for i, spec := range j.model.Layout.Tables[:len(j.model.Engine.Tables())] {
 		t := j.owned[0].tables[i]
-		frozen := snapshot.Frozen{TableSpec: spec.TableSpec, IDs: make([]uint64, 0, t.rows()), Weights: make([]float32, t.rows()*spec.Dim)}
+		frozen := snapshot.VersionTable{TableSpec: spec.TableSpec, IDs: make([]uint64, 0, t.rows()), Weights: make([]float32, t.rows()*spec.Dim)}
 		for row := range t.n {
 			if !t.dead.has(row) {
 				frozen.IDs = append(frozen.IDs, t.id(row))
@@ -105,6 +107,6 @@ func (s *Inline) Version() (f *snapshot.VersionFiles, err error) {
 		f.Tensors = append(f.Tensors, snapshot.FrozenTensor{TensorSpec: t.TensorSpec, Values: dense[len(dense)-1]})
 	}
 	s.Dense(dense)
-	f.Transforms, err = j.homeShard().served()
+	f.Transforms, err = j.homeShard().stateForServing()
 	return f, err
 }

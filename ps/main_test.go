@@ -9,7 +9,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	goleak.VerifyTestMain(m)
 }
 

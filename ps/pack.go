@@ -37,7 +37,7 @@ func encodeTables(tables [][]float32, pages int, buffer *[]byte) (out [][]byte, 
 	out, *buffer = make([][]byte, len(tables)), (*buffer)[:0]
 	for t, values := range tables {
 		if t < first {
-			out[t] = rawOf(values)
+			out[t] = toRawBytes(values)
 			continue
 		}
 		from := len(*buffer)
@@ -56,7 +56,7 @@ func decodeTables(into [][]float32, tables [][]byte, packed int32) ([][]float32,
 	room := maxPacked
 	for t, b := range tables {
 		if t < len(tables)-int(packed) {
-			if !whole[float32](b) {
+			if !hasWholeElements[float32](b) {
 				return into, tidemill.Invalid("table %d: values of %d bytes", "send 4 bytes for each value, little-endian", t, len(b))
 			}
 			into[t] = copyValues(into[t], b)
@@ -86,7 +86,7 @@ func pack(dst []byte, values []float32) []byte {
 			end++
 		}
 		dst = binary.LittleEndian.AppendUint32(dst, uint32(first-at)|uint32(end-first)<<16)
-		dst = append(dst, rawOf(values[first:end])...)
+		dst = append(dst, toRawBytes(values[first:end])...)
 		at = end
 	}
 }

@@ -22,7 +22,7 @@ func TestPackedTablesKeepTheirBits(t *testing.T) {
 		}
 		sent, packed := encodeTables(tables, rapid.IntRange(0, 4).Draw(t, "pages"), new([]byte))
 		got, err := decodeTables([][]float32{{1, 2, 3}, {4}}, sent, packed)
-		if err != nil || !slices.EqualFunc(got, tables, func(a, b []float32) bool { return bytes.Equal(bytesOf(a), bytesOf(b)) }) {
+		if err != nil || !slices.EqualFunc(got, tables, func(a, b []float32) bool { return bytes.Equal(aliasAsBytes(a), aliasAsBytes(b)) }) {
 			t.Fatalf("the tables have changed: %v", err)
 		}
 	})
@@ -45,7 +45,7 @@ func FuzzUnpack(f *testing.F) {
 		if !ok {
 			return
 		}
-		if again, ok := unpack(nil, pack(nil, values), most); !ok || len(values) > most || !bytes.Equal(bytesOf(again), bytesOf(values)) {
+		if again, ok := unpack(nil, pack(nil, values), most); !ok || len(values) > most || !bytes.Equal(aliasAsBytes(again), aliasAsBytes(values)) {
 			t.Fatalf("%d values change when they are packed again", len(values))
 		}
 	})

@@ -159,7 +159,7 @@ func TestCut(t *testing.T) {
 			b[i] = byte(i)
 		}
 		var parts []*pspb.Part
-		must(t, cut(b, 100, func(p *pspb.Part) error {
+		must(t, sendInParts(b, 100, func(p *pspb.Part) error {
 			if proto.Size(p) > 100 {
 				t.Errorf("a part of %d bytes", proto.Size(p))
 			}
@@ -169,7 +169,7 @@ func TestCut(t *testing.T) {
 		if want := max(1, (n+67)/68); len(parts) != want {
 			t.Errorf("%d bytes in %d parts, not %d", n, len(parts), want)
 		}
-		got, err := join(func() (*pspb.Part, error) {
+		got, err := joinParts(func() (*pspb.Part, error) {
 			if len(parts) == 0 {
 				return nil, io.EOF
 			}

@@ -93,7 +93,7 @@ func (s *Server) assign(ctx context.Context, a tidemill.Assignment) {
 	if j == nil {
 		j = &job{
 			name: a.Job, log: s.cfg.Logger, record: s.cfg.Record, calls: map[uint64]*call{}, core: core.New(a.Spec.Train.Staleness),
-			arrivals: map[int]*arrival{}, handouts: map[int]*handout{},
+			arrivals: map[int]*incomingShard{}, handouts: map[int]*outgoingShard{},
 		}
 		s.jobs[a.Job] = j
 	}
@@ -113,7 +113,7 @@ func (s *Server) assign(ctx context.Context, a tidemill.Assignment) {
 		return
 	}
 	j.assigned = a
-	j.fetch = func(e core.Effect) { s.fetch(ctx, j, &a, e) }
+	j.fetch = func(e core.Effect) { s.startShardFetch(ctx, j, &a, e) }
 	j.restore = func(uint64) { s.reload(ctx, j, &a, slices.Contains(mine, true)) }
 	had := len(j.owned)
 	j.step(&core.Event{
@@ -213,7 +213,7 @@ func (s *Server) load(ctx context.Context, a tidemill.Assignment) (*model.Model,
 	if err != nil {
 		return nil, nil, err
 	}
-	m, err := model.CompileIn(ctx, s.cfg.Bucket, &a.Spec, schema, engine.Options{Profile: a.Profile})
+	m, err := model.CompileFromStore(ctx, s.cfg.Bucket, &a.Spec, schema, engine.Options{Profile: a.Profile})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -226,7 +226,7 @@ func (s *Server) load(ctx context.Context, a tidemill.Assignment) (*model.Model,
 	if a.Snapshot == 0 {
 		return m, shards, nil
 	}
-	chain, err := snapshot.Snapshots(s.cfg.Bucket, a.Job)
+	chain, err := snapshot.ManifestChain(s.cfg.Bucket, a.Job)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -240,7 +240,7 @@ func (s *Server) load(ctx context.Context, a tidemill.Assignment) (*model.Model,
 	if err := snapshot.ReadShards(ctx, s.cfg.Bucket, man.Parts, m.Layout, want, l); err != nil {
 		return nil, nil, err
 	}
-	return m, shards, l.loaded(man)
+	return m, shards, l.verifyDigests(man)
 }
 
 func (s *Server) job(name string) (*job, error) {
@@ -253,8 +253,8 @@ func (s *Server) job(name string) (*job, error) {
 	return j, nil
 }
 
-// own returns the named job, or an error if this process has lost its session lease.
-func (s *Server) own(name string) (*job, error) {
+// jobIfLeaseHeld returns the named job, or an error if this process has lost its session lease.
+func (s *Server) jobIfLeaseHeld(name string) (*job, error) {
 	if !s.cfg.Alive() {
 		return nil, fmt.Errorf("ps: this process has lost its session lease: %w", tidemill.ErrFenced)
 	}
@@ -263,13 +263,13 @@ func (s *Server) own(name string) (*job, error) {
 
 // Pull implements wire.PS.
 func (s *Server) Pull(ctx context.Context, req *wire.PullRequest, into *wire.PullReply) error {
-	j, err := s.own(req.Job)
+	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
 		return err
 	}
 	c := calls.Get().(*call)
-	c.pull, c.reply, c.ids = req, into, share(c.ids[:0], req.IDs, int(j.shardCount.Load()), false)
-	err = j.do(ctx, &core.Event{
+	c.pull, c.reply, c.ids = req, into, splitTableIDs(c.ids[:0], req.IDs, int(j.shardCount.Load()), false)
+	err = j.callAndWait(ctx, &core.Event{
 		Kind: core.Pull, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch, Round: req.Round, After: req.After,
 	}, c)
 	c.pull, c.reply = nil, nil
@@ -279,15 +279,15 @@ func (s *Server) Pull(ctx context.Context, req *wire.PullRequest, into *wire.Pul
 
 // Push implements wire.PS.
 func (s *Server) Push(ctx context.Context, req *wire.PushRequest) error {
-	j, err := s.own(req.Job)
+	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
 		return err
 	}
 	c := calls.Get().(*call)
 	c.push = req
-	err = j.do(ctx, &core.Event{
+	err = j.callAndWait(ctx, &core.Event{
 		Kind: core.Push, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch, Round: req.Round,
-		Range: req.Range, Floor: req.Floor, Members: req.Members, Examples: req.Examples, Payload: &Pushed{req, share(make([]shares, 0, len(req.IDs)), req.IDs, int(j.shardCount.Load()), true)},
+		Range: req.Range, Floor: req.Floor, Members: req.Members, Examples: req.Examples, Payload: &Pushed{req, splitTableIDs(make([]idRanges, 0, len(req.IDs)), req.IDs, int(j.shardCount.Load()), true)},
 	}, c)
 	c.push = nil
 	calls.Put(c)
@@ -295,29 +295,29 @@ func (s *Server) Push(ctx context.Context, req *wire.PushRequest) error {
 }
 
 // Fence implements wire.PS.
-func (s *Server) Fence(ctx context.Context, req *wire.FenceRequest) (wire.Held, error) {
-	j, err := s.own(req.Job)
+func (s *Server) Fence(ctx context.Context, req *wire.FenceRequest) (wire.PartitionProgress, error) {
+	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
-		return wire.Held{}, err
+		return wire.PartitionProgress{}, err
 	}
 	c := calls.Get().(*call)
-	err = j.do(ctx, &core.Event{Kind: core.Fence, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch}, c)
+	err = j.callAndWait(ctx, &core.Event{Kind: core.Fence, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch}, c)
 	held := c.held
 	calls.Put(c)
 	return held, err
 }
 
 // Snapshot implements wire.PS.
-func (s *Server) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.Written, error) {
-	j, err := s.own(req.Job)
+func (s *Server) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.WrittenSnapshotPart, error) {
+	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
-		return wire.Written{}, err
+		return wire.WrittenSnapshotPart{}, err
 	}
 	c := &call{done: make(chan error, 1), snap: req}
-	if err := j.do(ctx, &core.Event{
+	if err := j.callAndWait(ctx, &core.Event{
 		Kind: core.Snapshot, Generation: req.Generation, Routes: req.Routes, Number: req.Number, Base: req.Base, Round: req.Round, Cut: req.Cut,
 	}, c); err != nil {
-		return wire.Written{}, err
+		return wire.WrittenSnapshotPart{}, err
 	}
 	defer j.release(c.image)
 	marked()
@@ -328,17 +328,17 @@ func (s *Server) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked
 		Job: req.Job, Number: req.Number, Generation: req.Generation, Epoch: epoch, Attempt: c.image.attempt, Member: s.cfg.Member,
 	}.Prefix()
 	if err != nil {
-		return wire.Written{}, err
+		return wire.WrittenSnapshotPart{}, err
 	}
 	if !s.cfg.Alive() {
-		return wire.Written{}, fmt.Errorf("ps: this process has lost its session lease: %w", tidemill.ErrFenced)
+		return wire.WrittenSnapshotPart{}, fmt.Errorf("ps: this process has lost its session lease: %w", tidemill.ErrFenced)
 	}
 	part, err := snapshot.WritePart(ctx, s.cfg.Bucket, prefix, c.image.layout, c.image.shards)
 	if err != nil {
-		return wire.Written{}, err
+		return wire.WrittenSnapshotPart{}, err
 	}
-	j.wrote(c.image, &part)
-	return wire.Written{Part: part, Examples: c.image.examples, Home: c.image.home}, nil
+	j.recordWrittenBlobs(c.image, &part)
+	return wire.WrittenSnapshotPart{Part: part, Examples: c.image.examples, Home: c.image.home}, nil
 }
 
 // Status implements wire.PS.

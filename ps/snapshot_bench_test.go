@@ -74,8 +74,8 @@ func (b *bigTable) snapshot(t testing.TB, bucket *blob.Bucket, number int, commi
 	var images []snapshot.ShardImage
 	var rows []tableImage
 	for s, tab := range b.shards {
-		tab.since.settle(committed)
-		img, r := tab.freeze(&b.mu)
+		tab.since.resolvePending(committed)
+		img, r := tab.captureForSnapshot(&b.mu)
 		images, rows = append(images, snapshot.ShardImage{Shard: s, Tables: []snapshot.TableImage{img}}), append(rows, r)
 	}
 	stall = time.Since(start)
@@ -85,7 +85,7 @@ func (b *bigTable) snapshot(t testing.TB, bucket *blob.Bucket, number int, commi
 	b.mu.Lock()
 	for s, r := range rows {
 		r.release()
-		r.tried.wrote = &base{part.Base(s, "t"), r.tried.sum}
+		r.tried.wrote = &baseSnapshot{part.Base(s, "t"), r.tried.sum}
 	}
 	b.mu.Unlock()
 	return part, stall
@@ -125,7 +125,7 @@ func BenchmarkSnapshot(b *testing.B) {
 		bucket, err := fileblob.Open(filepath.Join(dir, "store"), fileblob.Options{})
 		must(b, err)
 		for _, tab := range big.shards {
-			tab.since.forget()
+			tab.since.dropBase()
 		}
 		stop, done := make(chan struct{}), make(chan struct{})
 		go func() {
@@ -204,7 +204,7 @@ func BenchmarkRestore(b *testing.B) {
 		l := newLoader(&model.Model{Layout: big.layout}, shards)
 		l.reserve([]snapshot.Part{part})
 		must(b, snapshot.ReadShards(b.Context(), bucket, []snapshot.Part{part}, big.layout, nil, l))
-		must(b, l.loaded(&snapshot.Manifest{Parts: []snapshot.Part{part}}))
+		must(b, l.verifyDigests(&snapshot.Manifest{Parts: []snapshot.Part{part}}))
 	}
 	b.ReportMetric(float64(big.n)/1e6*float64(b.N)/b.Elapsed().Seconds(), "Mrows/s")
 }

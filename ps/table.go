@@ -14,8 +14,8 @@ import (
 // table is one shard's part of a sparse table. It maps each id to its own row and grows on demand. The job's lock
 // guards it.
 type table struct {
-	cells
-	holes
+	rowStore
+	freeCells
 	index   index
 	layout  snapshot.TableLayout
 	decay   float64 // decay of the weight averages
@@ -32,10 +32,10 @@ type table struct {
 	fallback   uint64 // id of the fallback row
 	fresh      []float32
 	rounding   uint64 // seed for the stochastic rounding of weights
-	watchers   []*changes
-	images     []*image // images that were captured and not yet released
-	since      since    // changes since the last snapshot
-	sinceDelta *changes // changes since the last delta; nil if no deltas are being requested
+	watchers   []*changeSet
+	images     []*frozenTable  // images that were captured and not yet released
+	since      snapshotTracker // changes since the last snapshot
+	sinceDelta *changeSet      // changes since the last delta; nil if no deltas are being requested
 }
 
 // newTable returns an empty table for one of v shards.
@@ -45,7 +45,7 @@ func newTable(layout snapshot.TableLayout, rule optim.Rule, decay float64, seed 
 		panic("ps: unknown table value format " + layout.Values + ", which spec validation should have rejected")
 	}
 	t := &table{
-		cells: newCells(layout.Width(), layout.Dim, format), index: newIndex(),
+		rowStore: newCells(layout.Width(), layout.Dim, format), index: newIndex(),
 		layout: layout, decay: decay, rule: rule, seed: seed, name: tidemill.Hash(layout.Name),
 		fresh: make([]float32, layout.Width()), fallback: sparse.FallbackID(shard),
 	}
@@ -58,17 +58,17 @@ func newTable(layout snapshot.TableLayout, rule optim.Rule, decay float64, seed 
 }
 
 // track records all further changes to the table's rows in c, until untrack is called.
-func (t *table) track(c *changes) { t.watchers = append(t.watchers, c) }
+func (t *table) track(c *changeSet) { t.watchers = append(t.watchers, c) }
 
-func (t *table) untrack(c *changes) {
-	t.watchers = slices.DeleteFunc(t.watchers, func(w *changes) bool { return w == c })
+func (t *table) untrack(c *changeSet) {
+	t.watchers = slices.DeleteFunc(t.watchers, func(w *changeSet) bool { return w == c })
 }
 
 // rows returns the number of rows.
 func (t *table) rows() int { return t.n - t.dead.len() }
 
 // find returns the row number of id, or -1.
-func (t *table) find(id uint64) int { return t.index.find(&t.cells, id, tidemill.Mix(id)) }
+func (t *table) find(id uint64) int { return t.index.find(&t.rowStore, id, tidemill.Mix(id)) }
 
 // read copies the weights of id to dst [dim], given the id's row number. It inserts nothing. An unknown id (row number
 // -1) reads as its initial weights, or as the fallback row if the table is full.
@@ -78,7 +78,7 @@ func (t *table) read(dst []float32, id uint64, row int) {
 		return
 	}
 	if row < 0 && t.full() {
-		if t.fades() {
+		if t.hasFadingCounts() {
 			engine.NoRoom(dst)
 			return
 		}
@@ -89,7 +89,7 @@ func (t *table) read(dst []float32, id uint64, row int) {
 		t.layout.Init.Fill(dst, t.seed, t.name, id, 0)
 		return
 	}
-	t.unpack(dst, row)
+	t.copyWeights(dst, row)
 }
 
 // full reports whether the table has reached its row limit. The fallback row does not count.
@@ -98,9 +98,9 @@ func (t *table) full() bool {
 	return t.maxRows > 0 && (n > t.maxRows || n == t.maxRows && t.find(t.fallback) < 0)
 }
 
-// admit selects the row that receives a gradient for id. It returns id itself or the id of the fallback row, and the
+// rowForGradient selects the row that receives a gradient for id. It returns id itself or the id of the fallback row, and the
 // row number, which is -1 if the row must be inserted. It returns false if admission control rejects the id.
-func (t *table) admit(id uint64, row int, before int64) (uint64, int, bool) {
+func (t *table) rowForGradient(id uint64, row int, before int64) (uint64, int, bool) {
 	if row >= 0 || t.layout.Lasts > 0 {
 		return id, row, true
 	}
@@ -109,7 +109,7 @@ func (t *table) admit(id uint64, row int, before int64) (uint64, int, bool) {
 	}
 	if t.full() {
 		t.overflow++
-		if t.fades() {
+		if t.hasFadingCounts() {
 			return 0, 0, false
 		}
 		id = t.fallback
@@ -122,7 +122,7 @@ func (t *table) admit(id uint64, row int, before int64) (uint64, int, bool) {
 // batch, and before is the number that the job trained earlier. If the row number is -1, the id must not be in the
 // table, and it is inserted if it is admitted.
 func (t *table) update(id uint64, row int, grad []float32, scale float32, before, k int64) {
-	id, row, ok := t.admit(id, row, before)
+	id, row, ok := t.rowForGradient(id, row, before)
 	if !ok {
 		return
 	}
@@ -134,11 +134,11 @@ func (t *table) update(id uint64, row int, grad []float32, scale float32, before
 		r = t.writable(row)
 	}
 	if t.layout.Uses {
-		t.used(r)
+		t.countRowUse(r)
 	}
-	w, state := t.layout.Weight(r), t.layout.StateOf(r)
+	w, state := t.layout.Weight(r), t.layout.OptimizerState(r)
 	if t.layout.Average {
-		catchUp(t.layout.AverageOf(r), w, t.decay, before-int64(t.layout.At(r)))
+		catchUp(t.layout.AveragedWeights(r), w, t.decay, before-int64(t.layout.AveragedAt(r)))
 	}
 	t.rule.Apply(w, state, grad, scale)
 	if t.format != quant.Float32 {
@@ -159,8 +159,8 @@ func (t *table) update(id uint64, row int, grad []float32, scale float32, before
 // examples are counted only once.
 func (t *table) advanceAverage(r []float32, before, k int64) {
 	now := before + k
-	catchUp(t.layout.AverageOf(r), t.layout.Weight(r), t.decay, now-max(before, int64(t.layout.At(r))))
-	t.layout.PutAt(r, uint64(now))
+	catchUp(t.layout.AveragedWeights(r), t.layout.Weight(r), t.decay, now-max(before, int64(t.layout.AveragedAt(r))))
+	t.layout.SetAveragedAt(r, uint64(now))
 }
 
 // catchUp advances the average avg by n examples during which the weights stayed at w.
@@ -177,10 +177,10 @@ func (t *table) initial(id uint64, examples int64) []float32 {
 	clear(r)
 	w := t.layout.Weight(r)
 	t.layout.Init.Fill(w, t.seed, t.name, id, 0)
-	t.rule.Init(t.layout.StateOf(r), w)
+	t.rule.Init(t.layout.OptimizerState(r), w)
 	if t.layout.Average {
-		copy(t.layout.AverageOf(r), w)
-		t.layout.PutAt(r, uint64(examples))
+		copy(t.layout.AveragedWeights(r), w)
+		t.layout.SetAveragedAt(r, uint64(examples))
 	}
 	return r
 }
@@ -210,12 +210,12 @@ func (t *table) add(id uint64, values []float32) int {
 	if last := len(t.free) - 1; last >= 0 {
 		row, t.free = t.free[last], t.free[:last]
 		t.dead.remove(row)
-		t.mark(row, id)
+		t.setID(row, id)
 	} else {
-		row = t.extend(id)
+		row = t.appendRow(id)
 	}
 	t.store(row, values)
-	t.index.insert(&t.cells, tidemill.Mix(id), row)
+	t.index.insert(&t.rowStore, tidemill.Mix(id), row)
 	t.since.inserted(row)
 	if t.sinceDelta != nil {
 		t.sinceDelta.rows.add(row)
@@ -226,9 +226,9 @@ func (t *table) add(id uint64, values []float32) int {
 	return row
 }
 
-// plain reports whether an existing row that is already marked as changed since the last snapshot can be updated
+// canUpdateInPlace reports whether an existing row that is already marked as changed since the last snapshot can be updated
 // without further bookkeeping.
-func (t *table) plain() bool {
+func (t *table) canUpdateInPlace() bool {
 	return len(t.watchers)+len(t.images)+t.dead.len() == 0 && !t.layout.Uses && !t.layout.Average
 }
 
@@ -244,7 +244,7 @@ func (t *table) writable(row int) []float32 {
 		c.rows.add(row)
 	}
 	for _, m := range t.images {
-		m.keep(row, r)
+		m.saveOldRow(row, r)
 	}
 	return r
 }

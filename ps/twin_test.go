@@ -144,7 +144,7 @@ func TestRestore(t *testing.T) {
 			must(t, s.err)
 			must(t, w.train(ctx, c, half, w.last(), remote)) // the restore discards this training
 
-			chain, err := snapshot.Snapshots(bucket, c.asg.Job)
+			chain, err := snapshot.ManifestChain(bucket, c.asg.Job)
 			must(t, err)
 			must(t, snapshot.Commit(ctx, chain, &snapshot.Manifest{
 				Format: snapshot.Format, Job: c.asg.Job, Model: "test", Number: 1, Generation: 1, Cut: w.cut(half), Round: half, Examples: s.examples,

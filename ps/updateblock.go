@@ -13,13 +13,13 @@ import (
 //
 // applyBlock returns false and changes nothing unless every id gets a row of its own, and the table has no averages.
 // No gradient may be buffered in u.
-func (u *updates) applyBlock(f *found, ids []uint64, grads []float32) bool {
+func (u *gradientBuffer) applyBlock(f *lookupResult, ids []uint64, grads []float32) bool {
 	first, runs := f.runs[0].tab, f.runs[:f.n]
 	if first.layout.Average || first.layout.Lasts > 0 || first.admission != nil {
 		return false
 	}
-	mayFill := func(r run) bool { return r.tab.rows()+len(ids) >= r.tab.maxRows }
-	if first.maxRows > 0 && slices.ContainsFunc(runs, mayFill) || repeats(ids, f.hashes[:len(ids)]) {
+	mayFill := func(r shardIDRange) bool { return r.tab.rows()+len(ids) >= r.tab.maxRows }
+	if first.maxRows > 0 && slices.ContainsFunc(runs, mayFill) || hasDuplicateID(ids, f.hashes[:len(ids)]) {
 		return false
 	}
 	moved := false
@@ -44,8 +44,8 @@ func (u *updates) applyBlock(f *found, ids []uint64, grads []float32) bool {
 	return true
 }
 
-// repeats reports whether an id occurs twice. hashes holds tidemill.Mix of each id.
-func repeats(ids, hashes []uint64) bool {
+// hasDuplicateID reports whether an id occurs twice. hashes holds tidemill.Mix of each id.
+func hasDuplicateID(ids, hashes []uint64) bool {
 	var seen [takenWords]uint64
 	for i, h := range hashes {
 		word, bit := &seen[h>>6%takenWords], uint64(1)<<(h&63)
@@ -60,16 +60,16 @@ func repeats(ids, hashes []uint64) bool {
 // prepareRows makes the rows of ids[from:] ready for an update: it inserts the missing ones, and records that all of
 // them change. It sets their numbers and addresses in f. The argument moved and the result tell whether an insertion in
 // this block has moved rows, which outdates the addresses.
-func (t *table) prepareRows(f *found, from int, ids []uint64, before int64, moved bool) bool {
+func (t *table) prepareRows(f *lookupResult, from int, ids []uint64, before int64, moved bool) bool {
 	watched, holes := len(t.watchers)+len(t.images) > 0, t.dead.len() > 0
 	for i := from; i < len(ids); i++ {
 		id, row, w := ids[i], int(f.rows[i]), f.weights[i]
 		switch {
 		case w == nil || moved || kernel.IDOf(w) != id || holes && t.dead.has(row):
-			if row = t.index.find(&t.cells, id, f.hashes[i]); row < 0 {
-				at := t.first()
+			if row = t.index.find(&t.rowStore, id, f.hashes[i]); row < 0 {
+				at := t.firstChunk()
 				row = t.add(id, t.initial(id, before))
-				moved = moved || t.first() != at
+				moved = moved || t.firstChunk() != at
 			} else {
 				t.writable(row)
 			}

@@ -28,12 +28,12 @@ type tableState struct {
 // watchedTable is a table with the image and the watcher that a test has added to it; both may be nil.
 type watchedTable struct {
 	*table
-	image   *image
-	watcher *changes
+	image   *frozenTable
+	watcher *changeSet
 }
 
 func (w *watchedTable) state() tableState {
-	sorted := func(d *dirty) []uint64 { return slices.Sorted(slices.Values(w.idsOf(d))) }
+	sorted := func(d *rowSet) []uint64 { return slices.Sorted(slices.Values(w.idsOf(d))) }
 	s := tableState{rows: map[uint64][]uint32{}, image: map[uint64][]uint32{}, snapshot: sorted(&w.since.rows), was: w.since.was}
 	for row := range w.n {
 		if !w.dead.has(row) {
@@ -58,9 +58,9 @@ func (w *watchedTable) state() tableState {
 func (w *watchedTable) observe(change int) {
 	switch change {
 	case 0:
-		w.since.loaded(&base{})
+		w.since.resetToBase(&baseSnapshot{})
 	case 1:
-		w.sinceDelta = &changes{}
+		w.sinceDelta = &changeSet{}
 	case 2:
 		if w.image != nil {
 			w.image.release()
@@ -73,7 +73,7 @@ func (w *watchedTable) observe(change int) {
 			w.untrack(w.watcher)
 			w.watcher = nil
 		} else {
-			w.watcher = &changes{}
+			w.watcher = &changeSet{}
 			w.track(w.watcher)
 		}
 	}
@@ -90,7 +90,7 @@ func TestBlocksEqualSingleUpdates(t *testing.T) {
 		r, dim := optim.Rule(tally), 2*(1+rng.IntN(3))
 		switch rng.IntN(3) {
 		case 0:
-			r, dim = engine.Dated{Tally: tally}, engine.DatedDim(dim)
+			r, dim = engine.EpochSumRule{Tally: tally}, engine.DatedDim(dim)
 		case 1:
 			r, _ = optim.New(choices[rng.IntN(len(choices))])
 			dim = 1 + rng.IntN(9)
@@ -121,8 +121,8 @@ func TestBlocksEqualSingleUpdates(t *testing.T) {
 			grads, pulled := make([]float32, len(ids)*dim), make([]int32, len(ids))
 			for i := range grads {
 				grads[i] = rng.Float32()
-				if _, dated := r.(engine.Dated); dated && i%dim == dim-1 {
-					grads[i] = engine.Stamp(step / 3)
+				if _, dated := r.(engine.EpochSumRule); dated && i%dim == dim-1 {
+					grads[i] = engine.EpochStamp(step / 3)
 				}
 			}
 			j.readRows(0, make([]float32, len(grads)), ids, pulled)

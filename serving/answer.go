@@ -22,13 +22,13 @@ const (
 )
 
 // answer runs the request on v, which the caller has pinned. added is as for version.topicColumn.
-func (v *version) answer(ctx context.Context, model string, client any, c *Call, q *queue, grown *Growth, added func(string) (string, bool)) (*Answer, error) {
+func (v *version) answer(ctx context.Context, model string, client any, c *Call, q *computeQueue, grown *Growth, added func(string) (string, bool)) (*Answer, error) {
 	if err := v.checkMade(c.Made); err != nil {
 		return nil, err
 	}
-	place, rows, err := v.arrange(c, added)
+	place, rows, err := v.matchInputs(c, added)
 	if err == nil {
-		err = v.widen(c.Inputs, place, grown)
+		err = v.reserveListMemory(c.Inputs, place, grown)
 	}
 	if err == nil {
 		err = countRepeats(c.Inputs, place, rows, grown)
@@ -48,7 +48,7 @@ func (v *version) answer(ctx context.Context, model string, client any, c *Call,
 	}
 	t.long = c.explains || c.words
 	began := q.now()
-	if a.Values, err = v.compute(ctx, c, place, rows, t); err != nil {
+	if a.Values, err = v.decodeAndPredict(ctx, c, place, rows, t); err != nil {
 		return nil, err
 	}
 	for i := range c.made {
@@ -60,7 +60,7 @@ func (v *version) answer(ctx context.Context, model string, client any, c *Call,
 	if v.windows != nil {
 		a.MemoryThrough, a.Stale = v.windows.newestAppend(), v.windows.stale()
 	}
-	a.Stale = a.Stale || c.stale > 0 && v.model.Memory().Forecasts()
+	a.Stale = a.Stale || c.stale > 0 && v.model.WindowPlan().HasForecasts()
 	a.queued, a.computed = began.Sub(start), q.now().Sub(began)
 	for i, p := range a.Values {
 		if p-p != 0 {
@@ -70,15 +70,15 @@ func (v *version) answer(ctx context.Context, model string, client any, c *Call,
 	return a, nil
 }
 
-// compute decodes the inputs and predicts, which is the expensive part of a request. It always removes the request's
+// decodeAndPredict decodes the inputs and predicts, which is the expensive part of a request. It always removes the request's
 // entry t from the queue.
-func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t *turn) (values []float32, err error) {
+func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, rows int, t *queuedRequest) (values []float32, err error) {
 	whole, now := false, time.Now()
 	defer func() { t.leave(whole) }()
 	c.Inputs = v.addEventTime(c.Inputs, place, rows, now)
 	h := v.workspaces.Get().(*workspace)
 	defer v.workspaces.Put(h)
-	batch := h.form(v, rows).fill(c.Inputs, place)
+	batch := h.batchFor(v, rows).fill(c.Inputs, place)
 	if batch == nil {
 		if batch, err = v.decode(c.Inputs, place, int64(rows), now); err != nil {
 			return nil, err
@@ -86,9 +86,9 @@ func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t
 		defer batch.Release()
 	}
 	if c.tally.model != nil {
-		h.values = c.tally.count(v, c, batch, place, h.values)
+		h.values = c.tally.addToCounters(v, c, batch, place, h.values)
 	}
-	if v.windows != nil && (v.constant == nil || len(c.Made) > 0 || v.model.Memory().Forecasts()) && !v.bringsMade(place) {
+	if v.windows != nil && (v.constant == nil || len(c.Made) > 0 || v.model.WindowPlan().HasForecasts()) && !v.bringsMade(place) {
 		if batch, c.stale, err = v.windows.addAggregates(batch, now, v.model.Version().Watermark); err != nil {
 			return nil, err
 		}
@@ -105,14 +105,14 @@ func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t
 	if v.constant != nil {
 		values = slices.Repeat(v.constant, rows)
 	} else {
-		values, err = h.scorer.PredictParts(make([]float32, 0, rows*v.model.Outputs()), batch, func(done int) error { return t.next(ctx, done) })
+		values, err = h.scorer.PredictParts(make([]float32, 0, rows*v.model.Outputs()), batch, func(done int) error { return t.yieldBetweenParts(ctx, done) })
 	}
 	if err == nil && len(c.Made) > 0 {
 		c.made, err = v.madeColumns(batch, c.Made, h.scorer, values)
 	}
 	if err == nil && c.explains {
 		var m *Made
-		if m, err = v.contribute(ctx, batch, c.background, h.scorer, t); err == nil {
+		if m, err = v.computeContributions(ctx, batch, c.background, h.scorer, t); err == nil {
 			c.made = append(c.made, *m)
 		}
 	}
@@ -126,10 +126,10 @@ func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t
 	return values, err
 }
 
-// arrange matches a request's inputs to the version's columns. It returns a slice that holds, for each column, 1 plus
+// matchInputs matches a request's inputs to the version's columns. It returns a slice that holds, for each column, 1 plus
 // the index of its input, or 0 if it has no input. It also returns the number of rows n; each input must have either n
 // rows or a single row.
-func (v *version) arrange(call *Call, added func(string) (string, bool)) (place []int, n int, err error) {
+func (v *version) matchInputs(call *Call, added func(string) (string, bool)) (place []int, n int, err error) {
 	inputs := call.Inputs
 	if len(inputs) > maxInputs {
 		return nil, 0, tidemill.Invalid("%d inputs", "at most 4096", len(inputs))
@@ -139,8 +139,8 @@ func (v *version) arrange(call *Call, added func(string) (string, bool)) (place 
 	for i := range inputs {
 		name, c := inputs[i].Name, next // try the next column first, because most clients use the order of the metadata
 		if c >= len(v.columns) || v.columns[c].name != name {
-			name, _ = v.model.Names().Find(name)
-			c = v.column(name)
+			name, _ = v.model.ColumnNames().Find(name)
+			c = v.columnIndex(name)
 		}
 		if c < 0 {
 			column, ok := v.topicColumn(inputs[i].Name, added)
@@ -182,7 +182,7 @@ func (v *version) arrange(call *Call, added func(string) (string, bool)) (place 
 			return nil, 0, err
 		}
 		if v.columns[c].list && len(t.Shape) == 2 {
-			if err := t.measure(); err != nil {
+			if err := t.measureRowLengths(); err != nil {
 				return nil, 0, fmt.Errorf("input %s: %w", Quote(t.Name), err)
 			}
 		} else if t.Lengths != "" {
@@ -196,9 +196,9 @@ func (v *version) arrange(call *Call, added func(string) (string, bool)) (place 
 	return place, int(rows), nil
 }
 
-// widen accounts for the growth of numbers in list columns when they are decoded to 8 bytes each. The size of other
+// reserveListMemory accounts for the growth of numbers in list columns when they are decoded to 8 bytes each. The size of other
 // columns is already bounded by the model's row limit.
-func (v *version) widen(inputs []Input, place []int, grown *Growth) error {
+func (v *version) reserveListMemory(inputs []Input, place []int, grown *Growth) error {
 	for c, p := range place {
 		if p == 0 || !v.columns[c].list || v.columns[c].datatype == "BYTES" || inputs[p-1].Values != nil {
 			continue
@@ -211,8 +211,8 @@ func (v *version) widen(inputs []Input, place []int, grown *Growth) error {
 	return nil
 }
 
-// column returns the index of the named column, or -1.
-func (v *version) column(name string) int {
+// columnIndex returns the index of the named column, or -1.
+func (v *version) columnIndex(name string) int {
 	for i := range v.columns {
 		if v.columns[i].name == name {
 			return i
@@ -244,7 +244,7 @@ func (v *version) decode(inputs []Input, place []int, rows int64, now time.Time)
 		}
 		arr, err := v.columns[c].array(&inputs[p-1])
 		if err == nil && int64(arr.Len()) < rows {
-			arr, err = repeat(arr, int(rows))
+			arr, err = broadcastRow(arr, int(rows))
 		}
 		if err != nil {
 			return nil, fmt.Errorf("input %s: %w", Quote(inputs[p-1].Name), err)

@@ -33,8 +33,8 @@ type Call struct {
 	words      bool        // the request asks for word contributions
 	background *background // background rows for contributions; nil if the constant baseline answers
 	made       []Made
-	tally      tally // its field model is nil if the request is not counted
-	stale      int   // number of rows beyond the label delay, if the replica has computed their aggregates
+	tally      requestPresence // its field model is nil if the request is not counted
+	stale      int             // number of rows beyond the label delay, if the replica has computed their aggregates
 	sampled    bool
 	features   []string // for a sampled request, each row as a JSON object
 }
@@ -100,7 +100,7 @@ func (a *Answer) Constant() bool { return a.Version == 0 }
 // Call answers a request. It may change the inputs.
 func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	start := s.cfg.Now()
-	var m *served
+	var m *servedModel
 	defer func() {
 		rows, label, end := 0, "", s.cfg.Now()
 		if a != nil {
@@ -108,22 +108,22 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 		}
 		if m != nil {
 			label = m.name
-			m.traffic.done(a, err, end.Sub(start), end)
+			m.traffic.countRequest(a, err, end.Sub(start), end)
 		}
-		s.metrics.done(label, c.Protocol, err, rows, end.Sub(start))
+		s.metrics.countRequest(label, c.Protocol, err, rows, end.Sub(start))
 	}()
 	from := clientOf(ctx, c.Client)
 	defer func() { err = s.withRetryAfter(err) }()
-	if a, ok := ctx.Value(admitted{}).(*admitted); ok {
+	if a, ok := ctx.Value(admissionInfo{}).(*admissionInfo); ok {
 		from = a.client
-		s.queue.arrives(start.Sub(a.at))
+		s.queue.recordReadTime(start.Sub(a.at))
 		defer func() {
 			if errors.Is(err, errLate) || errors.Is(err, errOverloaded) {
 				s.recordRefusal(a.at)
 			}
 		}()
 	}
-	if m, err = s.namedFor(ctx, Predict, c.Model, c.Version); err != nil {
+	if m, err = s.authorizedModelFor(ctx, Predict, c.Model, c.Version); err != nil {
 		return nil, err
 	}
 	if err := ctx.Err(); err != nil {
@@ -133,7 +133,7 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	case s.slots <- struct{}{}:
 		defer func() { <-s.slots }()
 	default:
-		return nil, s.full()
+		return nil, s.overloadedError()
 	}
 	v, err := s.acquire(ctx, m, c.Version)
 	if err != nil {
@@ -159,7 +159,7 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	}
 	// Commands that evaluate a version hold it, and send rows that are not those of clients.
 	if !c.explains && !c.words && !strings.HasPrefix(c.Version, holdPrefix) {
-		c.tally = tally{server: s, model: m}
+		c.tally = requestPresence{server: s, model: m}
 	}
 	grown := s.Growth()
 	defer grown.Release()
@@ -205,10 +205,10 @@ func dataTime(created, watermark time.Time) time.Time {
 	return watermark
 }
 
-// errOverloaded is wrapped by the error that Server.full returns.
+// errOverloaded is wrapped by the error that Server.overloadedError returns.
 var errOverloaded = fmt.Errorf("try again: %w", tidemill.ErrUnavailable)
 
-func (s *Server) full() error {
+func (s *Server) overloadedError() error {
 	return fmt.Errorf("%d requests are being answered already, %w", cap(s.slots), errOverloaded)
 }
 
@@ -220,11 +220,11 @@ func (s *Server) Admit(ctx context.Context, protocol, client string) (context.Co
 	var err error
 	switch {
 	case len(s.slots) == cap(s.slots):
-		err = s.full()
-	case s.queue.crowded(ctx, from, protocol == "http", s.readings.waits()):
+		err = s.overloadedError()
+	case s.queue.wouldMissDeadline(ctx, from, protocol == "http", s.readings.hasWaiters()):
 		err = errLate
 	default:
-		return context.WithValue(ctx, admitted{}, &admitted{start, from}), nil
+		return context.WithValue(ctx, admissionInfo{}, &admissionInfo{start, from}), nil
 	}
 	s.Refused("", protocol, start, err)
 	s.recordRefusal(start)
@@ -240,8 +240,8 @@ func (s *Server) recordRefusal(start time.Time) {
 	}
 }
 
-// admitted holds the admission time and the client of a request. Its zero value is the context key.
-type admitted struct {
+// admissionInfo holds the admission time and the client of a request. Its zero value is the context key.
+type admissionInfo struct {
 	at     time.Time
 	client any
 }
@@ -254,7 +254,7 @@ func clientOf(ctx context.Context, named string) any {
 		return named
 	}
 	switch a := p.Addr.(type) {
-	case interface{ Connection() any }: // rpc.Bodies has wrapped the peer's address
+	case interface{ Connection() any }: // rpc.RequestMemory has wrapped the peer's address
 		return a.Connection()
 	case *net.TCPAddr, *net.UnixAddr:
 		return p.Addr
@@ -262,12 +262,12 @@ func clientOf(ctx context.Context, named string) any {
 	return p.Addr.String()
 }
 
-// named returns the served model with the given name, if the caller is authorized for the verb v.
-func (s *Server) named(ctx context.Context, v Verb, name string) (*served, error) {
+// authorizedModel returns the served model with the given name, if the caller is authorized for the verb v.
+func (s *Server) authorizedModel(ctx context.Context, v Verb, name string) (*servedModel, error) {
 	if name == "" {
 		return nil, tidemill.Invalid("the request names no model", "give its name")
 	}
-	if err := s.may(ctx, v, name); err != nil {
+	if err := s.authorize(ctx, v, name); err != nil {
 		return nil, err
 	}
 	m := s.model(name)
@@ -283,7 +283,7 @@ func (s *Server) named(ctx context.Context, v Verb, name string) (*served, error
 // Known returns an error if the model is not served or the caller is not authorized. Protocols call it before they read
 // a body.
 func (s *Server) Known(ctx context.Context, v Verb, model string) error {
-	_, err := s.named(ctx, v, model)
+	_, err := s.authorizedModel(ctx, v, model)
 	return err
 }
 
@@ -291,9 +291,9 @@ func (s *Server) Known(ctx context.Context, v Verb, model string) error {
 func (s *Server) Refused(model, protocol string, start time.Time, err error) {
 	end := s.cfg.Now()
 	if m := s.model(model); m != nil {
-		m.traffic.done(nil, err, end.Sub(start), end)
+		m.traffic.countRequest(nil, err, end.Sub(start), end)
 	} else {
 		model = "" // only existing models may become metric labels
 	}
-	s.metrics.done(model, protocol, err, 0, end.Sub(start))
+	s.metrics.countRequest(model, protocol, err, 0, end.Sub(start))
 }

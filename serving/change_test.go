@@ -30,7 +30,7 @@ func TestColumnsChangeWithTheVersion(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}})
 	small := predicttest.Spec("m")
 	small.Features = slices.DeleteFunc(small.Features, func(f tidemill.FeatureSpec) bool { return f.Name == "count" || f.Name == "flag" })
-	w.write(predicttest.Make(t, small, 1))
+	w.write(predicttest.RandomVersion(t, small, 1))
 	w.crown("m", 1)
 	w.await(1)
 	rows := predicttest.Rows(1, 1)
@@ -66,7 +66,7 @@ func TestLabelOfALoadingVersion(t *testing.T) {
 	w.publish("m", 1)
 	label := func(version int64) {
 		t.Helper()
-		if _, err := registry.SetLabel(t.Context(), w.store, registry.Labels{Model: "m", Name: "canary", Version: version, By: "me", At: time.Unix(version, 0)}); err != nil {
+		if _, err := registry.SetVersionLabel(t.Context(), w.store, registry.Labels{Model: "m", Name: "canary", Version: version, By: "me", At: time.Unix(version, 0)}); err != nil {
 			t.Fatal(err)
 		}
 		w.server.Hint("m")
@@ -229,7 +229,7 @@ func TestVersionsOfAStartingReplica(t *testing.T) {
 		for n := range int64(3) {
 			first.publish("m", n+1)
 		}
-		if _, err := registry.SetLabel(t.Context(), first.store, registry.Labels{Model: "m", Name: "canary", Version: 1, By: "me", At: time.Now()}); err != nil {
+		if _, err := registry.SetVersionLabel(t.Context(), first.store, registry.Labels{Model: "m", Name: "canary", Version: 1, By: "me", At: time.Now()}); err != nil {
 			t.Fatal(err)
 		}
 		goOn := make(chan struct{}) // blocks the replica after it has loaded the champion

@@ -26,7 +26,7 @@ type column struct {
 	elem     arrow.DataType // element type of a list column; for other columns, the type after decoding
 	list     bool
 	datatype string // datatype that the metadata advertises
-	role     role
+	role     inputRole
 	times    zone.Column // how a timestamp column holds its times
 }
 
@@ -113,7 +113,7 @@ func (c *column) array(t *Input) (arrow.Array, error) {
 	}
 	n := t.elements()
 	if !c.list && d.kind == kindFloat {
-		v.missing()
+		v.markNaNMissing()
 	}
 	if !c.list && v.Nulls != nil && !slices.Contains(v.Nulls, false) {
 		// If all values are null, the datatype is not checked, because the client may not know it.
@@ -130,20 +130,20 @@ func (c *column) array(t *Input) (arrow.Array, error) {
 	switch c.elem.ID() {
 	case arrow.STRING, arrow.BINARY:
 		if d.kind != kindBytes {
-			return nil, c.wrong(d)
+			return nil, c.datatypeError(d)
 		}
 		if len(v.Data) > math.MaxInt32 {
 			return nil, tidemill.Invalid("%d bytes of text", "send smaller batches", len(v.Data))
 		}
 		buffers = []*memory.Buffer{memory.NewBufferBytes(arrow.Int32Traits.CastToBytes(v.Offsets)), memory.NewBufferBytes(v.Data)}
 	case arrow.BOOL:
-		bits, err := c.bools(t, d, v, n)
+		bits, err := c.boolBitmap(t, d, v, n)
 		if err != nil {
 			return nil, err
 		}
 		buffers = []*memory.Buffer{memory.NewBufferBytes(bits)}
 	default:
-		b, err := c.numbers(t, d, v, n)
+		b, err := c.numberBuffer(t, d, v, n)
 		if err != nil {
 			return nil, err
 		}
@@ -155,7 +155,7 @@ func (c *column) array(t *Input) (arrow.Array, error) {
 	if !c.list {
 		return array.MakeFromData(data), nil
 	}
-	return c.lists(t, data), nil
+	return c.buildListArray(t, data), nil
 }
 
 // defaultDatatype returns the datatype of JSON values that were sent without one. Times may be written as text or as
@@ -170,7 +170,7 @@ func (c *column) defaultDatatype(text []byte) string {
 	return c.datatype
 }
 
-func (c *column) wrong(d datatype) error {
+func (c *column) datatypeError(d datatype) error {
 	return tidemill.Invalid("datatype %s for a column of type %s", "send "+c.datatype, d.name, c.stream)
 }
 
@@ -193,15 +193,15 @@ func validity(nulls []bool) (*memory.Buffer, int) {
 	return memory.NewBufferBytes(bits), n
 }
 
-// numbers converts the values to a little-endian buffer of type c.elem. A conversion must be exact, except from a float
+// numberBuffer converts the values to a little-endian buffer of type c.elem. A conversion must be exact, except from a float
 // to a narrower float; otherwise the error names the row. A float of at least jsonread.ExactWhole is not accepted as an
 // integer, because the client may already have rounded it.
-func (c *column) numbers(t *Input, d datatype, v *Values, n int) ([]byte, error) {
+func (c *column) numberBuffer(t *Input, d datatype, v *Values, n int) ([]byte, error) {
 	null := func(i int) bool { return v.Nulls != nil && v.Nulls[i] }
 	switch id := c.elem.ID(); id {
 	case arrow.FLOAT32, arrow.FLOAT64:
 		if d.kind == kindBool || d.kind == kindBytes {
-			return nil, c.wrong(d)
+			return nil, c.datatypeError(d)
 		}
 		limit := math.MaxFloat64
 		if id == arrow.FLOAT32 {
@@ -213,7 +213,7 @@ func (c *column) numbers(t *Input, d datatype, v *Values, n int) ([]byte, error)
 			switch d.kind {
 			case kindFloat:
 				if x = v.Floats[i]; !(math.Abs(x) <= limit) && !null(i) {
-					return nil, tidemill.Invalid("%s: %v is not a finite number of the column's type", "", t.element(i), x)
+					return nil, tidemill.Invalid("%s: %v is not a finite number of the column's type", "", t.describeElement(i), x)
 				}
 			case kindUint64:
 				x = float64(v.Uints[i])
@@ -223,7 +223,7 @@ func (c *column) numbers(t *Input, d datatype, v *Values, n int) ([]byte, error)
 				exact = x < 1<<63 && int64(x) == v.Ints[i]
 			}
 			if d.kind != kindFloat && (!exact || id == arrow.FLOAT32 && float64(float32(x)) != x) {
-				return nil, tidemill.Invalid("%s: the whole number is too large to be exact", "send "+c.datatype, t.element(i))
+				return nil, tidemill.Invalid("%s: the whole number is too large to be exact", "send "+c.datatype, t.describeElement(i))
 			}
 			out[i] = x
 		}
@@ -246,14 +246,14 @@ func (c *column) numbers(t *Input, d datatype, v *Values, n int) ([]byte, error)
 			case d.kind == kindFloat && v.Floats[i] >= 0 && v.Floats[i] < jsonread.ExactWhole && v.Floats[i] == math.Trunc(v.Floats[i]):
 				out[i] = uint64(v.Floats[i])
 			case d.kind == kindBool || d.kind == kindBytes:
-				return nil, c.wrong(d)
+				return nil, c.datatypeError(d)
 			case !null(i):
-				return nil, tidemill.Invalid("%s: not a whole number that the column can hold", "send "+c.datatype, t.element(i))
+				return nil, tidemill.Invalid("%s: not a whole number that the column can hold", "send "+c.datatype, t.describeElement(i))
 			}
 		}
 		return arrow.Uint64Traits.CastToBytes(out), nil
 	}
-	lo, hi := intRange(c.element())
+	lo, hi := intRange(c.elementType())
 	out := make([]int64, n)
 	for i := range out {
 		ok := true
@@ -269,7 +269,7 @@ func (c *column) numbers(t *Input, d datatype, v *Values, n int) ([]byte, error)
 				out[i] = int64(x)
 			}
 		default:
-			return nil, c.wrong(d)
+			return nil, c.datatypeError(d)
 		}
 		if null(i) {
 			out[i] = 0
@@ -278,9 +278,9 @@ func (c *column) numbers(t *Input, d datatype, v *Values, n int) ([]byte, error)
 			if d.kind == kindFloat {
 				remedy = "send " + c.datatype
 			}
-			return nil, tidemill.Invalid("%s: not a whole number that a column of type %s can hold", remedy, t.element(i), c.stream)
+			return nil, tidemill.Invalid("%s: not a whole number that a column of type %s can hold", remedy, t.describeElement(i), c.stream)
 		} else if !v.parsed && c.otherUnit(out[i]) {
-			return nil, c.wrongUnit(t.element(i), out[i])
+			return nil, c.wrongUnit(t.describeElement(i), out[i])
 		}
 	}
 	if c.elem.ID() == arrow.DATE32 {
@@ -293,8 +293,8 @@ func (c *column) numbers(t *Input, d datatype, v *Values, n int) ([]byte, error)
 	return arrow.Int64Traits.CastToBytes(out), nil
 }
 
-// element returns the column's type in the stream or, for a list column, its element type.
-func (c *column) element() arrow.DataType {
+// elementType returns the column's type in the stream or, for a list column, its element type.
+func (c *column) elementType() arrow.DataType {
 	if c.list {
 		return c.stream.(arrow.ListLikeType).Elem()
 	}
@@ -307,11 +307,11 @@ func (c *column) localTime(t time.Time) time.Time {
 	if !c.times.Local || c.times.Clock == nil {
 		return t
 	}
-	return time.UnixMicro(c.times.Clock.Again().Shows(t.UnixMicro())).UTC()
+	return time.UnixMicro(c.times.Clock.Again().ToWallClock(t.UnixMicro())).UTC()
 }
 
-// missing marks NaN values as missing, following the convention of pandas.
-func (v *Values) missing() {
+// markNaNMissing marks NaN values as missing, following the convention of pandas.
+func (v *Values) markNaNMissing() {
 	for i, x := range v.Floats {
 		if x == x {
 			continue
@@ -323,11 +323,11 @@ func (v *Values) missing() {
 	}
 }
 
-// bools returns the bitmap of a boolean column. It also accepts the numbers 0 and 1, which TensorFlow examples use, as
+// boolBitmap returns the bitmap of a boolean column. It also accepts the numbers 0 and 1, which TensorFlow examples use, as
 // does pandas in columns with missing values.
-func (c *column) bools(t *Input, d datatype, v *Values, n int) ([]byte, error) {
+func (c *column) boolBitmap(t *Input, d datatype, v *Values, n int) ([]byte, error) {
 	if d.kind == kindBytes {
-		return nil, c.wrong(d)
+		return nil, c.datatypeError(d)
 	}
 	bits := make([]byte, bitutil.BytesForBits(int64(n)))
 	for i := range n {
@@ -345,7 +345,7 @@ func (c *column) bools(t *Input, d datatype, v *Values, n int) ([]byte, error) {
 		case x == 1:
 			bitutil.SetBit(bits, i)
 		default:
-			return nil, tidemill.Invalid("%s: %v is not a boolean", "send BOOL, or 0 and 1", t.element(i), x)
+			return nil, tidemill.Invalid("%s: %v is not a boolean", "send BOOL, or 0 and 1", t.describeElement(i), x)
 		}
 	}
 	return bits, nil
@@ -373,7 +373,7 @@ func (c *column) parse(t *Input, v *Values, parse func([]byte) (file.Value, stri
 		if number, err := strconv.ParseInt(string(text), 10, 64); err == nil && c.unit() != "" {
 			x.Int = number
 			if c.otherUnit(number) {
-				return d, c.wrongUnit(t.element(i), number)
+				return d, c.wrongUnit(t.describeElement(i), number)
 			}
 		} else {
 			x, problem = parse(text)
@@ -384,9 +384,9 @@ func (c *column) parse(t *Input, v *Values, parse func([]byte) (file.Value, stri
 			if c.unit() != "" {
 				remedy = "write it as 2006-01-02T15:04:05Z"
 			}
-			return d, tidemill.Invalid("%s: %s", remedy, t.element(i), problem)
+			return d, tidemill.Invalid("%s: %s", remedy, t.describeElement(i), problem)
 		case x.Null && c.list:
-			return d, tidemill.Invalid("%s: a missing value in a list", "leave it out", t.element(i))
+			return d, tidemill.Invalid("%s: a missing value in a list", "leave it out", t.describeElement(i))
 		case x.Null:
 			if v.Nulls == nil {
 				v.Nulls = make([]bool, n)

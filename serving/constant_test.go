@@ -16,7 +16,7 @@ func TestConstantAnswers(t *testing.T) {
 	w.publish("m", 2)
 	withdraw := func(w *world, seq int64) {
 		t.Helper()
-		chain, err := registry.Champions(w.store, "m")
+		chain, err := registry.ChampionChain(w.store, "m")
 		if err == nil {
 			err = registry.AppendChampion(t.Context(), chain, tidemill.Champion{Model: "m", Seq: seq, Version: 2, Kind: "withdraw", Constant: []float32{0.25}, By: "gate", Why: "test"})
 		}

@@ -19,7 +19,7 @@ import (
 
 // ContributionsName is the name of an optional output, unless the version computes a column of that name. For each row,
 // it holds the contribution of each model column to the score, followed by the base value. Their sum equals the result
-// of predict.Scorer.Scores.
+// of predict.Scorer.AppendRawScores.
 const ContributionsName = "contributions"
 
 // maxExplained is the maximum number of rows in a request for contributions. One row costs as much as thousands of
@@ -47,17 +47,17 @@ func (v *version) predictionCount(c *Call, rows int) (int, error) {
 	}
 	each := 1
 	if c.background != nil {
-		each += attribution.Scored(len(v.model.Columns()), int(c.background.rows.NumRows()))
+		each += attribution.RowsToScore(len(v.model.Columns()), int(c.background.rows.NumRows()))
 	}
 	if c.words {
-		each += len(v.texts()) * attribution.WordsScored
+		each += len(v.textFeatures()) * attribution.WordsScored
 	}
 	return rows * each, nil
 }
 
-// explained prepares rows for computing contributions. It keeps only the columns that predictions need, and converts
+// contributionRows prepares rows for computing contributions. It keeps only the columns that predictions need, and converts
 // them to the types to which requests are decoded. The caller releases the result.
-func (v *version) explained(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+func (v *version) contributionRows(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	var fields []arrow.Field
 	var columns []arrow.Array
 	defer func() {
@@ -70,7 +70,7 @@ func (v *version) explained(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 		if len(at) == 0 {
 			return nil, fmt.Errorf("the rows have no column %q: %w", c.Name, tidemill.ErrCorrupt)
 		}
-		col, err := v.columns[v.column(c.Name)].plain(rows.Column(at[0]))
+		col, err := v.columns[v.columnIndex(c.Name)].toRequestType(rows.Column(at[0]))
 		if err != nil {
 			return nil, fmt.Errorf("column %q: %w", c.Name, err)
 		}
@@ -79,8 +79,8 @@ func (v *version) explained(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	return array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, rows.NumRows()), nil
 }
 
-// plain converts values to the type that requests are decoded to. The caller releases the result.
-func (c *column) plain(values arrow.Array) (arrow.Array, error) {
+// toRequestType converts values to the type that requests are decoded to. The caller releases the result.
+func (c *column) toRequestType(values arrow.Array) (arrow.Array, error) {
 	if arrow.TypeEqual(values.DataType(), c.batch) {
 		values.Retain()
 		return values, nil
@@ -90,7 +90,7 @@ func (c *column) plain(values arrow.Array) (arrow.Array, error) {
 		if err != nil {
 			return nil, err
 		}
-		return c.array(&Input{Name: c.name, Datatype: datatype, Shape: shape, Raw: raw, Nulls: tensor.Nulls(values)})
+		return c.array(&Input{Name: c.name, Datatype: datatype, Shape: shape, Raw: raw, Nulls: tensor.FormatNullPositions(values)})
 	}
 	lists, ok := values.(array.ListLike)
 	if !ok {
@@ -115,8 +115,8 @@ func (c *column) plain(values arrow.Array) (arrow.Array, error) {
 	return array.Concatenate(rows, memory.DefaultAllocator)
 }
 
-// contribute computes the column contributions for rows that have already been predicted.
-func (v *version) contribute(ctx context.Context, rows arrow.RecordBatch, against *background, s *predict.Scorer, t *turn) (*Made, error) {
+// computeContributions computes the column contributions for rows that have already been predicted.
+func (v *version) computeContributions(ctx context.Context, rows arrow.RecordBatch, against *background, s *predict.Scorer, t *queuedRequest) (*Made, error) {
 	if !v.model.Spec().HasLabel() {
 		return exactContributions(rows, s)
 	}
@@ -135,21 +135,21 @@ func (v *version) contribute(ctx context.Context, rows arrow.RecordBatch, agains
 		}
 	}
 	if v.constant != nil {
-		base := predict.Score(v.constant, v.model.Spec().Label.Type == tidemill.Regression)
+		base := predict.ToRawScores(v.constant, v.model.Spec().Label.Type == tidemill.Regression)
 		for range rows.NumRows() {
 			add(append(make([]float64, len(columns)*len(base)), base...))
 		}
 		return m, nil
 	}
 	m.Background = against.source
-	all, err := v.explained(rows)
+	all, err := v.contributionRows(rows)
 	if err != nil {
 		return nil, err
 	}
 	defer all.Release()
 	for i := range all.NumRows() {
 		row := all.NewSlice(i, i+1)
-		values, err := attribution.Contributions(row, against.rows, s.Scores, func(scored int) error { return t.next(ctx, scored) })
+		values, err := attribution.Contributions(row, against.rows, s.AppendRawScores, func(scored int) error { return t.yieldBetweenParts(ctx, scored) })
 		row.Release()
 		if err != nil {
 			return nil, err

@@ -84,7 +84,7 @@ func (s *Server) Consult(ctx context.Context, model, version string) (*Descripti
 }
 
 func (s *Server) describe(ctx context.Context, verb Verb, model, version string) (*Description, error) {
-	m, err := s.namedFor(ctx, verb, model, version)
+	m, err := s.authorizedModelFor(ctx, verb, model, version)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +93,7 @@ func (s *Server) describe(ctx context.Context, verb Verb, model, version string)
 		return nil, err
 	}
 	defer v.release()
-	d := &Description{Model: m.name, Version: v.number, Versions: m.versions(), Kind: v.model.Spec().Architecture.Kind, MaxRows: v.rows, Classes: v.classes, Made: v.made, names: v.model.Names()}
+	d := &Description{Model: m.name, Version: v.number, Versions: m.versions(), Kind: v.model.Spec().Architecture.Kind, MaxRows: v.rows, Classes: v.classes, Made: v.made, names: v.model.ColumnNames()}
 	d.Created, d.Watermark = v.freshness()
 	d.Further = v.usualOutputs()
 	d.Held = strings.HasPrefix(version, holdPrefix)
@@ -116,7 +116,7 @@ func (s *Server) describe(ctx context.Context, verb Verb, model, version string)
 // ModelReady reports whether a version of a model is loaded and the server accepts traffic. It returns ErrNotFound if
 // the model is not served or the version is not loaded.
 func (s *Server) ModelReady(ctx context.Context, model, version string) (bool, error) {
-	m, err := s.named(ctx, Consult, model)
+	m, err := s.authorizedModel(ctx, Consult, model)
 	if err != nil {
 		return false, err
 	}
@@ -139,7 +139,7 @@ func (s *Server) Models(ctx context.Context) []string {
 		names = append(names, name)
 	}
 	s.mu.RUnlock()
-	names = slices.DeleteFunc(names, func(name string) bool { return s.may(ctx, Describe, name) != nil })
+	names = slices.DeleteFunc(names, func(name string) bool { return s.authorize(ctx, Describe, name) != nil })
 	slices.Sort(names)
 	return names
 }
@@ -147,7 +147,7 @@ func (s *Server) Models(ctx context.Context) []string {
 // Version returns the version of the build.
 func (s *Server) Version() string { return s.cfg.Version }
 
-func classes(l *tidemill.LabelSpec, outputs int) []string {
+func classNames(l *tidemill.LabelSpec, outputs int) []string {
 	switch l.Type {
 	case tidemill.Regression:
 		return nil

@@ -12,5 +12,5 @@
 // replica unready.
 //
 // Protocols call into call.go and describe.go. answer.go and queue.go process a Call, tensor.go and column.go convert
-// tensors to columns, and served.go and watch.go own the versions.
+// tensors to columns, and served_model.go and watch.go own the versions.
 package serving

@@ -120,7 +120,7 @@ func (e *endpoint) put(files *snapshot.VersionFiles) {
 	if err := snapshot.WriteVersion(e.t.Context(), e.store, files); err != nil {
 		e.t.Fatal(err)
 	}
-	chain, err := registry.Champions(e.store, "m")
+	chain, err := registry.ChampionChain(e.store, "m")
 	if err != nil {
 		e.t.Fatal(err)
 	}
@@ -428,7 +428,7 @@ func TestVersionsByName(t *testing.T) {
 	answers := map[string]float64{}
 	label := func(name string, version int64) {
 		t.Helper()
-		if _, err := registry.SetLabel(t.Context(), e.store, registry.Labels{Model: "m", Name: name, Version: version, By: "me", At: time.Now()}); err != nil {
+		if _, err := registry.SetVersionLabel(t.Context(), e.store, registry.Labels{Model: "m", Name: name, Version: version, By: "me", At: time.Now()}); err != nil {
 			t.Fatal(err)
 		}
 		e.server.Hint("m")

@@ -13,11 +13,11 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// counting registers gRPC services so that their messages count towards the server's memory budget for requests.
-type counting struct{ *grpc.Server }
+// meteredRegistrar registers gRPC services so that their messages count towards the server's memory budget for requests.
+type meteredRegistrar struct{ *grpc.Server }
 
-func (c counting) RegisterService(d *grpc.ServiceDesc, impl any) {
-	c.Server.RegisterService(rpc.Counted(d), impl)
+func (c meteredRegistrar) RegisterService(d *grpc.ServiceDesc, impl any) {
+	c.Server.RegisterService(rpc.MeteredService(d), impl)
 }
 
 // scopedHealth answers about the service "model/NAME" only to callers that may probe that model.
@@ -26,16 +26,16 @@ type scopedHealth struct {
 	s *Server
 }
 
-func (h scopedHealth) may(ctx context.Context, service string) error {
+func (h scopedHealth) authorize(ctx context.Context, service string) error {
 	if model, ok := strings.CutPrefix(service, "model/"); ok {
-		return h.s.may(ctx, Probe, model)
+		return h.s.authorize(ctx, Probe, model)
 	}
 	return nil
 }
 
 // Check implements healthpb.HealthServer.
 func (h scopedHealth) Check(ctx context.Context, m *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
-	if err := h.may(ctx, m.GetService()); err != nil {
+	if err := h.authorize(ctx, m.GetService()); err != nil {
 		return nil, err
 	}
 	return h.HealthServer.Check(ctx, m)
@@ -43,7 +43,7 @@ func (h scopedHealth) Check(ctx context.Context, m *healthpb.HealthCheckRequest)
 
 // Watch implements healthpb.HealthServer.
 func (h scopedHealth) Watch(m *healthpb.HealthCheckRequest, stream healthpb.Health_WatchServer) error {
-	if err := h.may(stream.Context(), m.GetService()); err != nil {
+	if err := h.authorize(stream.Context(), m.GetService()); err != nil {
 		return err
 	}
 	return h.HealthServer.Watch(m, stream)
@@ -52,7 +52,7 @@ func (h scopedHealth) Watch(m *healthpb.HealthCheckRequest, stream healthpb.Heal
 // List implements healthpb.HealthServer.
 func (h scopedHealth) List(ctx context.Context, m *healthpb.HealthListRequest) (*healthpb.HealthListResponse, error) {
 	list, err := h.HealthServer.List(ctx, m)
-	maps.DeleteFunc(list.GetStatuses(), func(service string, _ *healthpb.HealthCheckResponse) bool { return h.may(ctx, service) != nil })
+	maps.DeleteFunc(list.GetStatuses(), func(service string, _ *healthpb.HealthCheckResponse) bool { return h.authorize(ctx, service) != nil })
 	return list, err
 }
 
@@ -61,9 +61,9 @@ func (h scopedHealth) List(ctx context.Context, m *healthpb.HealthListRequest) (
 func (s *Server) Common() Protocol {
 	p := Protocol{Methods: Methods(&healthpb.Health_ServiceDesc, Probe)}
 	p.Register = func(g *grpc.Server) {
-		healthpb.RegisterHealthServer(counting{g}, scopedHealth{s.health, s})
+		healthpb.RegisterHealthServer(meteredRegistrar{g}, scopedHealth{s.health, s})
 		if !s.cfg.NoReflection {
-			reflection.Register(counting{g})
+			reflection.Register(meteredRegistrar{g})
 		}
 	}
 	for _, version := range []string{"v1", "v1alpha"} {

@@ -35,7 +35,7 @@ func Refuse(w http.ResponseWriter, err error) {
 		w.Header().Set("Connection", "close") // the rest of the body may still arrive
 		writeError(w, http.StatusRequestTimeout, httpbody.ErrSlow.Error())
 	default:
-		fail(w, err)
+		writeStatusError(w, err)
 	}
 }
 
@@ -48,7 +48,7 @@ var httpCodes = map[codes.Code]int{
 	codes.DeadlineExceeded: http.StatusGatewayTimeout, codes.Canceled: 499,
 }
 
-func fail(w http.ResponseWriter, err error) {
+func writeStatusError(w http.ResponseWriter, err error) {
 	st := status.Convert(rpc.ToStatus(err))
 	code, ok := httpCodes[st.Code()]
 	if code == http.StatusUnauthorized {

@@ -101,7 +101,7 @@ func TestIdleModelsCostLittle(t *testing.T) {
 			if err := snapshot.WriteVersion(t.Context(), store.in, predicttest.Files(t, name, 1)); err != nil {
 				t.Fatal(err)
 			}
-			c, err := registry.Champions(store.in, name)
+			c, err := registry.ChampionChain(store.in, name)
 			if err == nil {
 				err = registry.AppendChampion(t.Context(), c, tidemill.Champion{Model: name, Seq: 1, Version: 1, Kind: "gate", By: "gate", Why: "test"})
 			}

@@ -26,7 +26,7 @@ func decodeText(t *Input, d datatype, words bool) (*Values, error) {
 	if len(text) < 2*n-1 { // n elements need at least 2n-1 characters, as in 1,1,1
 		return nil, tidemill.Invalid("the data is too short for %d elements", "", n)
 	}
-	p := elements{Reader: jsonread.New(text), input: t, d: d, shape: shape, want: n, words: words}
+	p := jsonTensorParser{Reader: jsonread.New(text), input: t, d: d, shape: shape, want: n, words: words}
 	switch d.kind {
 	case kindUint64:
 		p.v.Uints = make([]uint64, 0, n)
@@ -53,8 +53,8 @@ func decodeText(t *Input, d datatype, words bool) (*Values, error) {
 	return &p.v, p.End()
 }
 
-// elements is a parser that reads the nested JSON arrays of a tensor into a flat list of values.
-type elements struct {
+// jsonTensorParser is a parser that reads the nested JSON arrays of a tensor into a flat list of values.
+type jsonTensorParser struct {
 	jsonread.Reader
 	input *Input
 	d     datatype
@@ -66,20 +66,20 @@ type elements struct {
 	leaf  int  // depth of the innermost arrays plus 1; 0 until it is known
 }
 
-func (p *elements) list(depth int) error {
+func (p *jsonTensorParser) list(depth int) error {
 	count := int64(0)
 	nested := false
 	err := p.Array(func(i int) error {
 		count++
 		if p.Next() == '[' {
 			if i > 0 && !nested || depth+1 >= len(p.shape) {
-				return p.fail("the data is not nested as the shape is")
+				return p.elementError("the data is not nested as the shape is")
 			}
 			nested = true
 			return p.list(depth + 1)
 		}
 		if nested || p.leaf != 0 && p.leaf != depth+1 {
-			return p.fail("the data is ragged")
+			return p.elementError("the data is ragged")
 		}
 		p.leaf = depth + 1
 		if p.got++; p.got > p.want {
@@ -88,7 +88,7 @@ func (p *elements) list(depth int) error {
 		if err := p.element(); err != nil {
 			return err
 		}
-		more, err := p.run()
+		more, err := p.parseSimpleElements()
 		count += int64(more)
 		p.got += more
 		return err
@@ -99,14 +99,14 @@ func (p *elements) list(depth int) error {
 	// A flat list may hold all elements; a nested one follows the shape at each depth.
 	flat := depth == 0 && !nested
 	if !flat && count != p.shape[depth] {
-		return p.fail("an array of " + strconv.FormatInt(count, 10) + " elements where the shape wants " + strconv.FormatInt(p.shape[depth], 10))
+		return p.elementError("an array of " + strconv.FormatInt(count, 10) + " elements where the shape wants " + strconv.FormatInt(p.shape[depth], 10))
 	}
 	return nil
 }
 
-func (p *elements) element() error {
+func (p *jsonTensorParser) element() error {
 	c := p.Next()
-	if c == 'n' && p.Word("null") || c == 'N' && p.Word("NaN") {
+	if c == 'n' && p.ConsumeLiteral("null") || c == 'N' && p.ConsumeLiteral("NaN") {
 		p.null()
 		return nil
 	}
@@ -117,10 +117,10 @@ func (p *elements) element() error {
 	case 't', 'f':
 		kind = kindBool
 	case '{':
-		return p.fail("an object is not a valid value")
+		return p.elementError("an object is not a valid value")
 	}
 	if p.words {
-		return p.word(kind)
+		return p.addText(kind)
 	}
 	switch p.d.kind {
 	case kindBool, kindBytes:
@@ -148,7 +148,7 @@ func (p *elements) element() error {
 		}
 		x, err := strconv.ParseUint(string(text), 10, 64)
 		if err != nil {
-			return p.fail(jsonread.Clip(string(text)) + " is not a valid UINT64")
+			return p.elementError(jsonread.Clip(string(text)) + " is not a valid UINT64")
 		}
 		p.v.Uints = append(p.v.Uints, x)
 	case kindFloat:
@@ -159,11 +159,11 @@ func (p *elements) element() error {
 		bits := 8 * p.d.size
 		x, err := strconv.ParseFloat(string(text), bits)
 		if err != nil {
-			return p.fail(jsonread.Clip(string(text)) + " is too large for " + p.d.name)
+			return p.elementError(jsonread.Clip(string(text)) + " is too large for " + p.d.name)
 		}
 		p.v.Floats = append(p.v.Floats, x)
 	case kindBytes:
-		return p.word(kindBytes)
+		return p.addText(kindBytes)
 	default:
 		text, whole, err := p.Number()
 		if err != nil {
@@ -171,25 +171,25 @@ func (p *elements) element() error {
 		}
 		x, err := wholeNumber(text, whole)
 		if err != nil {
-			return p.fail(jsonread.Clip(string(text)) + " is not a valid " + p.d.name)
+			return p.elementError(jsonread.Clip(string(text)) + " is not a valid " + p.d.name)
 		}
 		if x < p.d.min || x > p.d.max {
-			return p.fail(strconv.FormatInt(x, 10) + " is not a valid " + p.d.name)
+			return p.elementError(strconv.FormatInt(x, 10) + " is not a valid " + p.d.name)
 		}
 		p.v.Ints = append(p.v.Ints, x)
 	}
 	return nil
 }
 
-// run is a fast path that reads the simple elements that follow in the same array. It returns their number.
-func (p *elements) run() (int, error) {
+// parseSimpleElements is a fast path that reads the simple elements that follow in the same array. It returns their number.
+func (p *jsonTensorParser) parseSimpleElements() (int, error) {
 	before := p.v.count(p.d.kind)
 	switch p.d.kind {
 	case kindInt:
 		p.v.Ints = p.AppendIntRun(p.v.Ints, p.d.min, p.d.max)
 	case kindBytes:
 		if p.v.Data, p.v.Offsets = p.AppendTextRun(p.v.Data, p.v.Offsets); len(p.v.Data) > math.MaxInt32 {
-			return 0, p.fail("too much text")
+			return 0, p.elementError("too much text")
 		}
 	}
 	return p.v.count(p.d.kind) - before, nil
@@ -208,7 +208,7 @@ func wholeNumber(text []byte, whole bool) (int64, error) {
 }
 
 // null adds a missing element.
-func (p *elements) null() {
+func (p *jsonTensorParser) null() {
 	if p.v.Nulls == nil {
 		p.v.Nulls = make([]bool, p.want)
 	}
@@ -225,8 +225,8 @@ func (p *elements) null() {
 	}
 }
 
-// word appends a value as text: the contents of a string, or the literal text of any other value.
-func (p *elements) word(kind kind) error {
+// addText appends a value as text: the contents of a string, or the literal text of any other value.
+func (p *jsonTensorParser) addText(kind elementKind) error {
 	var err error
 	if kind == kindBytes {
 		p.v.Data, err = p.AppendText(p.v.Data)
@@ -239,14 +239,14 @@ func (p *elements) word(kind kind) error {
 		return err
 	}
 	if len(p.v.Data) > math.MaxInt32 {
-		return p.fail("too much text")
+		return p.elementError("too much text")
 	}
 	p.v.Offsets = append(p.v.Offsets, int32(len(p.v.Data)))
 	return nil
 }
 
-// fail returns an error about the last element read. It names the row instead of a position in the text, because for
+// elementError returns an error about the last element read. It names the row instead of a position in the text, because for
 // TensorFlow Serving clients this text is generated by the server.
-func (p *elements) fail(what string) error {
-	return tidemill.Invalid("%s: %s", "", p.input.element(p.got-1), what)
+func (p *jsonTensorParser) elementError(what string) error {
+	return tidemill.Invalid("%s: %s", "", p.input.describeElement(p.got-1), what)
 }

@@ -29,15 +29,15 @@ func (r *ragged) add(n int) {
 	r.offsets, r.missing = append(r.offsets, r.offsets[len(r.offsets)-1]+int32(max(n, 0))), append(r.missing, n < 0)
 }
 
-// row returns the row that holds element i, and the element's position in that row.
-func (r *ragged) row(i int) (row, place int) {
+// locateElement returns the row that holds element i, and the element's position in that row.
+func (r *ragged) locateElement(i int) (row, place int) {
 	row, _ = slices.BinarySearch(r.offsets[1:], int32(i)+1)
 	return row, i - int(r.offsets[row])
 }
 
-// measure determines the row lengths of a list column, from t.Lengths or from JSON with one array per row. It leaves
+// measureRowLengths determines the row lengths of a list column, from t.Lengths or from JSON with one array per row. It leaves
 // t.ragged nil for a rectangular tensor. t must have two dimensions and have passed checkShape.
-func (t *Input) measure() (err error) {
+func (t *Input) measureRowLengths() (err error) {
 	t.ragged = nil
 	if t.Lengths == "" && !t.hasRows() {
 		return nil
@@ -106,7 +106,7 @@ func readLengths(list string, add func(int) error) error {
 func flatten(text []byte, add func(int) error) ([]byte, error) {
 	r, flat := jsonread.New(text), append(make([]byte, 0, len(text)), '[')
 	err := r.Array(func(row int) error {
-		if c := r.Next(); c == 'n' && r.Word("null") || c == 'N' && r.Word("NaN") {
+		if c := r.Next(); c == 'n' && r.ConsumeLiteral("null") || c == 'N' && r.ConsumeLiteral("NaN") {
 			return add(-1)
 		} else if c != '[' {
 			return tidemill.Invalid("row %d is not a list", "write an array, or null", row)
@@ -132,8 +132,8 @@ func flatten(text []byte, add func(int) error) ([]byte, error) {
 	return append(flat, ']'), r.End()
 }
 
-// lists builds the list array of t from its flattened elements, data. The caller releases the result.
-func (c *column) lists(t *Input, data arrow.ArrayData) arrow.Array {
+// buildListArray builds the list array of t from its flattened elements, data. The caller releases the result.
+func (c *column) buildListArray(t *Input, data arrow.ArrayData) arrow.Array {
 	r := t.ragged
 	if r == nil {
 		r = &ragged{offsets: make([]int32, t.Shape[0]+1)}

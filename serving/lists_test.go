@@ -19,7 +19,7 @@ func listsOf(t *testing.T, in Input) string {
 	}
 	var arr arrow.Array
 	if err = in.checkShape(100); err == nil {
-		err = in.measure()
+		err = in.measureRowLengths()
 	}
 	if err == nil {
 		arr, err = c.array(&in)

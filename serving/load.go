@@ -16,7 +16,7 @@ import (
 
 // load reads a version and verifies it: its files must be intact, its weights finite, and its predictions equal to the
 // trainer's. If the model is already serving, the load is throttled so that requests have priority.
-func (s *Server) load(ctx context.Context, m *served, number int64) (v *version, err error) {
+func (s *Server) load(ctx context.Context, m *servedModel, number int64) (v *version, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			v, err = nil, fmt.Errorf("loading version %d of model %s panicked: %v", number, m.name, p)
@@ -26,13 +26,13 @@ func (s *Server) load(ctx context.Context, m *served, number int64) (v *version,
 			return
 		}
 		s.metrics.loads.WithLabelValues(m.name, "loaded").Inc()
-		s.metrics.bytes.WithLabelValues(m.name).Add(m.footprint.change(v.model, 1))
+		s.metrics.bytes.WithLabelValues(m.name).Add(m.footprint.addOrRemove(v.model, 1))
 	}()
 	var pause func()
 	if m.champion.Load() != nil {
 		pause = newThrottle(ctx)
 	}
-	beside := func() *snapshot.Beside { return &snapshot.Beside{Memory: &m.memory, Pause: pause} }
+	beside := func() *snapshot.BackgroundLoad { return &snapshot.BackgroundLoad{Memory: &m.memory, Pause: pause} }
 	m.loaded = time.Now()
 	manifest, err := snapshot.ReadVersionManifest(ctx, s.cfg.Store, m.name, number)
 	if err != nil {
@@ -43,17 +43,17 @@ func (s *Server) load(ctx context.Context, m *served, number int64) (v *version,
 		if err != nil {
 			s.log.Warn("cannot load the version incrementally; loading it in full", "model", m.name, "version", number, "error", err)
 		}
-		if err := s.fits(m, manifest); err != nil {
+		if err := s.checkFreeMemory(m, manifest); err != nil {
 			return nil, err
 		}
 		var files *snapshot.VersionFiles
 		if manifest.Format == snapshot.ThinFormat {
 			files, err = s.cfg.Tables.ReadFiles(ctx, s.cfg.Store, manifest, pause)
 		} else {
-			files, err = snapshot.ReadVersionBeside(ctx, s.cfg.Store, manifest, beside())
+			files, err = snapshot.ReadVersionInBackground(ctx, s.cfg.Store, manifest, beside())
 		}
 		if err == nil {
-			loaded, err = predict.LoadIn(files, s.cfg.Isolator)
+			loaded, err = predict.LoadIsolated(files, s.cfg.Isolator)
 		}
 	}
 	if err != nil {
@@ -64,7 +64,7 @@ func (s *Server) load(ctx context.Context, m *served, number int64) (v *version,
 			loaded.Close()
 		}
 	}()
-	if err = verify(loaded); err != nil {
+	if err = warmUpAndVerify(loaded); err != nil {
 		return nil, fmt.Errorf("version %d of model %s: %w", number, m.name, err)
 	}
 	f, err := s.acquireWindows(ctx, m, loaded)
@@ -79,19 +79,19 @@ func (s *Server) load(ctx context.Context, m *served, number int64) (v *version,
 	return newVersion(loaded, f, func() {
 		loaded.Close()
 		m.releaseWindows(f)
-		s.metrics.bytes.WithLabelValues(m.name).Add(m.footprint.change(loaded, -1))
+		s.metrics.bytes.WithLabelValues(m.name).Add(m.footprint.addOrRemove(loaded, -1))
 		if s.cfg.OnRetired != nil {
 			s.cfg.OnRetired(m.name, number)
 		}
 	})
 }
 
-// fits returns an error if the version's weights alone exceed the free memory. Loading such a version would crash the
+// checkFreeMemory returns an error if the version's weights alone exceed the free memory. Loading such a version would crash the
 // process and stop the serving version too.
-func (s *Server) fits(m *served, manifest *snapshot.VersionManifest) error {
-	need, reused := manifest.Weights(), m.memory.Kept()
+func (s *Server) checkFreeMemory(m *servedModel, manifest *snapshot.VersionManifest) error {
+	need, reused := manifest.Weights(), m.memory.FreeBytes()
 	if manifest.Format == snapshot.ThinFormat {
-		reused = need - s.cfg.Tables.Missing(manifest)
+		reused = need - s.cfg.Tables.UncachedBytes(manifest)
 	}
 	if free, enough := ram.Enough(need-reused, s.cfg.free); !enough {
 		return fmt.Errorf("version %d of model %s has %d MiB of weights, and %d MiB of memory are free (give the process more, or train a smaller model): %w", manifest.Version.Number, m.name, need>>20, free>>20, tidemill.ErrFull)
@@ -100,7 +100,7 @@ func (s *Server) fits(m *served, manifest *snapshot.VersionManifest) error {
 }
 
 // loadOver loads a version incrementally on top of a version in memory. It returns nil if no suitable base is loaded.
-func (s *Server) loadOver(ctx context.Context, m *served, manifest *snapshot.VersionManifest, beside *snapshot.Beside) (*predict.Model, error) {
+func (s *Server) loadOver(ctx context.Context, m *servedModel, manifest *snapshot.VersionManifest, beside *snapshot.BackgroundLoad) (*predict.Model, error) {
 	if manifest.Delta == nil {
 		return nil, nil
 	}
@@ -109,7 +109,7 @@ func (s *Server) loadOver(ctx context.Context, m *served, manifest *snapshot.Ver
 		return nil, nil
 	}
 	defer base.release()
-	if !base.model.Bears() {
+	if !base.model.CanBeBase() {
 		return nil, nil
 	}
 	files, err := snapshot.ReadDelta(ctx, s.cfg.Store, manifest, beside)
@@ -119,19 +119,19 @@ func (s *Server) loadOver(ctx context.Context, m *served, manifest *snapshot.Ver
 	return predict.LoadOver(files, base.model, s.cfg.Isolator)
 }
 
-// verify warms m up and runs the checks that need no labels.
-func verify(m *predict.Model) error {
-	if err := m.Finite(); err != nil {
+// warmUpAndVerify warms m up and runs the checks that need no labels.
+func warmUpAndVerify(m *predict.Model) error {
+	if err := m.CheckFinite(); err != nil {
 		return fmt.Errorf("%w: %v", tidemill.ErrCorrupt, err)
 	}
 	if err := m.Warm(); err != nil {
 		return err
 	}
-	rows, diff, err := m.Parity()
+	rows, diff, err := m.CheckProbeRows()
 	if err != nil {
 		return err
 	}
-	if rows > 0 && !(diff <= predict.Tolerance(m.Spec())) || math.IsNaN(diff) {
+	if rows > 0 && !(diff <= predict.ProbeTolerance(m.Spec())) || math.IsNaN(diff) {
 		return fmt.Errorf("%w: its answers to %d probe rows differ from the trainer's by %.2g", tidemill.ErrCorrupt, rows, diff)
 	}
 	return nil
@@ -143,9 +143,9 @@ type footprint struct {
 	users map[*sparse.Table]int
 }
 
-// change adds a version to the footprint if its second argument is 1, and removes it if that is -1. It returns the
+// addOrRemove adds a version to the footprint if its second argument is 1, and removes it if that is -1. It returns the
 // change in bytes.
-func (f *footprint) change(m *predict.Model, by int) float64 {
+func (f *footprint) addOrRemove(m *predict.Model, by int) float64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.users == nil {

@@ -71,8 +71,8 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 	return m, nil
 }
 
-// done counts a request. model is empty if the request named no served model.
-func (m *metrics) done(model, protocol string, err error, rows int, took time.Duration) {
+// countRequest counts a request. model is empty if the request named no served model.
+func (m *metrics) countRequest(model, protocol string, err error, rows int, took time.Duration) {
 	code := codes.OK
 	if err != nil {
 		code = status.Code(rpc.ToStatus(err))

@@ -63,7 +63,7 @@ func (m *mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if other != nil {
 		verb = other.Verb
 	}
-	if !m.pass(w, r, verb) {
+	if !m.authorize(w, r, verb) {
 		return
 	}
 	if other != nil {
@@ -74,7 +74,7 @@ func (m *mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	Refuse(w, fmt.Errorf("%w: no such route; send predictions to /v2/models/NAME/infer or /v1/models/NAME:predict", tidemill.ErrNotFound))
 }
 
-func (m *mux) pass(w http.ResponseWriter, r *http.Request, v Verb) bool {
+func (m *mux) authorize(w http.ResponseWriter, r *http.Request, v Verb) bool {
 	if m.guard == nil {
 		return true
 	}
@@ -86,11 +86,11 @@ func (m *mux) pass(w http.ResponseWriter, r *http.Request, v Verb) bool {
 }
 
 func (m *mux) answer(w http.ResponseWriter, r *http.Request, route *route) {
-	if !m.pass(w, r, route.Verb) {
+	if !m.authorize(w, r, route.Verb) {
 		return
 	}
 	if route.Verb == Predict {
-		ctx, cancel := m.s.within(r)
+		ctx, cancel := m.s.requestContext(r)
 		defer cancel()
 		ctx, err := m.s.Admit(ctx, "http", r.RemoteAddr)
 		if err != nil {
@@ -117,14 +117,14 @@ func (t *route) fits(r *http.Request, path []string) bool {
 			if !strings.EqualFold(want, path[i]) {
 				return false
 			}
-		case got == "" || !set(r, name, got) || two && !set(r, verb, said):
+		case got == "" || !setPathValue(r, name, got) || two && !setPathValue(r, verb, said):
 			return false
 		}
 	}
 	return true
 }
 
-func set(r *http.Request, name, value string) bool {
+func setPathValue(r *http.Request, name, value string) bool {
 	v, err := url.PathUnescape(value)
 	r.SetPathValue(strings.Trim(name, "{}"), v)
 	return err == nil

@@ -58,9 +58,9 @@ type Route struct {
 	Handle http.HandlerFunc
 }
 
-// may checks authorization. It returns an error unless the caller has the access v to a model. The empty model name
+// authorize checks authorization. It returns an error unless the caller has the access v to a model. The empty model name
 // means the server itself.
-func (s *Server) may(ctx context.Context, v Verb, model string) error {
+func (s *Server) authorize(ctx context.Context, v Verb, model string) error {
 	if s.cfg.May == nil {
 		return nil
 	}

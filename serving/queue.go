@@ -14,31 +14,31 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// queue limits the number of computing requests to the number of processors, and makes the others wait. A request's
+// computeQueue limits the number of computing requests to the number of processors, and makes the others wait. A request's
 // priority is its arrival time plus its estimated cost multiplied by the number of its client's current requests. Small
 // requests therefore go before large ones, no client can crowd out the others, and no request starves. A request that
 // cannot meet its deadline is refused at once, which leaves the processors to those that can.
-type queue struct {
+type computeQueue struct {
 	now   func() time.Time
 	born  time.Time
 	slots int
 
 	mu         sync.Mutex
 	busy       int
-	waiting    turns
+	waiting    requestHeap
 	inProgress float64 // estimated remaining work of the computing requests, in seconds
-	costs      map[string]*costs
+	costs      map[string]*rowCosts
 	meanCost   float64 // moving average of the cost of a request, in seconds
 	lastEmpty  float64 // last time at which no request was waiting, in seconds since the queue was created
 	lastShed   float64 // time of the last scan for requests that will miss their deadline, in seconds since the queue was created
-	pace       pace
+	pace       throughputMeter
 	reads      pendingReads
 	clients    map[any]int // number of waiting or computing requests, by client
 }
 
-// turn is a request in the queue, either waiting or computing.
-type turn struct {
-	q          *queue
+// queuedRequest is a request in the queue, either waiting or computing.
+type queuedRequest struct {
+	q          *computeQueue
 	client     any
 	model      string
 	rows, left int     // total number of rows, and number of rows not yet computed
@@ -52,25 +52,25 @@ type turn struct {
 	ready      chan error
 }
 
-func newQueue(slots int, now func() time.Time) *queue {
+func newQueue(slots int, now func() time.Time) *computeQueue {
 	slots = max(1, slots)
-	return &queue{
-		now: now, born: now(), slots: slots, costs: map[string]*costs{}, clients: map[any]int{},
-		pace: pace{most: float64(slots), is: float64(slots)},
+	return &computeQueue{
+		now: now, born: now(), slots: slots, costs: map[string]*rowCosts{}, clients: map[any]int{},
+		pace: throughputMeter{most: float64(slots), is: float64(slots)},
 	}
 }
 
-func (q *queue) seconds() float64 { return q.now().Sub(q.born).Seconds() }
+func (q *computeQueue) elapsedSeconds() float64 { return q.now().Sub(q.born).Seconds() }
 
 // deadline returns the deadline of ctx, in seconds since the queue was created. A context without a deadline may
 // instead limit the wait in the queue. In that case waitOnly is true, and the deadline applies only to the start of the
 // computation.
-func (q *queue) deadline(ctx context.Context) (at float64, waitOnly bool) {
+func (q *computeQueue) deadline(ctx context.Context) (at float64, waitOnly bool) {
 	if d, ok := ctx.Deadline(); ok {
 		return d.Sub(q.born).Seconds(), false
 	}
 	if wait, ok := ctx.Value(maxWaitKey{}).(time.Duration); ok && wait > 0 {
-		return q.seconds() + wait.Seconds(), true
+		return q.elapsedSeconds() + wait.Seconds(), true
 	}
 	return math.Inf(1), false
 }
@@ -92,7 +92,7 @@ const (
 )
 
 // inTime estimates whether a request would be answered before its deadline. The caller holds mu.
-func (q *queue) inTime(now, key, cost, deadline, before float64) bool {
+func (q *computeQueue) inTime(now, key, cost, deadline, before float64) bool {
 	wait := before
 	if q.busy >= q.slots || len(q.waiting) > 0 {
 		work := q.inProgress / 2 // on average, half of the work in progress is done
@@ -115,10 +115,10 @@ var errLate = fmt.Errorf("too many requests are waiting for this one to be answe
 
 // enter waits until the given number of rows of a model may be computed. The caller must call leave when it has
 // finished or gives up.
-func (q *queue) enter(ctx context.Context, client any, model string, rows int) (*turn, error) {
+func (q *computeQueue) enter(ctx context.Context, client any, model string, rows int) (*queuedRequest, error) {
 	q.mu.Lock()
-	now := q.seconds()
-	t := &turn{q: q, client: client, model: model, rows: rows, left: rows, at: -1, cost: q.costs[model].estimate(rows)}
+	now := q.elapsedSeconds()
+	t := &queuedRequest{q: q, client: client, model: model, rows: rows, left: rows, at: -1, cost: q.costs[model].estimate(rows)}
 	if t.deadline, t.waitOnly = q.deadline(ctx); t.waitOnly {
 		t.deadline += t.cost
 	}
@@ -143,10 +143,10 @@ func (q *queue) enter(ctx context.Context, client any, model string, rows int) (
 
 // wait puts t in the queue and blocks until it may compute. The caller holds mu, and wait unlocks it. After an error, t
 // is no longer in the queue.
-func (t *turn) wait(ctx context.Context) error {
+func (t *queuedRequest) wait(ctx context.Context) error {
 	q := t.q
 	if len(q.waiting) == 0 {
-		q.lastEmpty = q.seconds()
+		q.lastEmpty = q.elapsedSeconds()
 	}
 	t.ready = make(chan error, 1)
 	heap.Push(&q.waiting, t)
@@ -170,20 +170,20 @@ func (t *turn) wait(ctx context.Context) error {
 		}
 	}
 	defer q.mu.Unlock()
-	q.forget(t)
+	q.decrementClient(t)
 	return err
 }
 
-// next is called between two parts of a large request. It records the computed rows, and yields to waiting requests
+// yieldBetweenParts is called between two parts of a large request. It records the computed rows, and yields to waiting requests
 // with a higher priority. It fails if the client has disconnected or the deadline cannot be met; the request has then
 // left the queue.
-func (t *turn) next(ctx context.Context, rows int) error {
+func (t *queuedRequest) yieldBetweenParts(ctx context.Context, rows int) error {
 	q := t.q
 	q.mu.Lock()
-	q.count(t, rows)
+	q.updateCosts(t, rows)
 	if err := ctx.Err(); err != nil {
 		q.end(t)
-		q.forget(t)
+		q.decrementClient(t)
 		q.dispatch()
 		q.mu.Unlock()
 		return err
@@ -196,9 +196,9 @@ func (t *turn) next(ctx context.Context, rows int) error {
 	return t.wait(ctx)
 }
 
-// leave removes the request from the queue. Its argument is true if all the request's rows were computed. If turn.next
+// leave removes the request from the queue. Its argument is true if all the request's rows were computed. If queuedRequest.yieldBetweenParts
 // has failed, the request has already left, and leave does nothing.
-func (t *turn) leave(whole bool) {
+func (t *queuedRequest) leave(whole bool) {
 	q := t.q
 	if q == nil {
 		return
@@ -206,24 +206,24 @@ func (t *turn) leave(whole bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if whole {
-		q.count(t, t.left)
+		q.updateCosts(t, t.left)
 	}
 	q.end(t)
-	q.forget(t)
+	q.decrementClient(t)
 	q.dispatch()
 }
 
-// count updates the cost estimates after some rows of t were computed. The caller holds mu.
-func (q *queue) count(t *turn, rows int) {
-	now := q.seconds()
+// updateCosts updates the cost estimates after some rows of t were computed. The caller holds mu.
+func (q *computeQueue) updateCosts(t *queuedRequest, rows int) {
+	now := q.elapsedSeconds()
 	part := t.cost * float64(rows) / float64(max(1, t.left))
 	c := q.costs[t.model]
 	if c == nil {
-		c = new(costs)
+		c = new(rowCosts)
 		q.costs[t.model] = c
 	}
 	c.learn(t.rows, (now-t.began)/float64(max(1, rows)))
-	q.pace.count(now, part, len(q.waiting) > 0)
+	q.pace.addWork(now, part, len(q.waiting) > 0)
 	q.inProgress = max(0, q.inProgress-part)
 	t.left, t.cost, t.began = t.left-rows, t.cost-part, now
 	if t.left == 0 && !t.long {
@@ -232,17 +232,19 @@ func (q *queue) count(t *turn, rows int) {
 }
 
 // begin and end account for the start and the end of a computation. The caller holds mu.
-func (q *queue) begin(t *turn, now float64) {
+func (q *computeQueue) begin(t *queuedRequest, now float64) {
 	if t.waitOnly {
 		t.deadline = math.Inf(1)
 	}
 	q.busy, q.inProgress, t.began = q.busy+1, q.inProgress+t.cost, now
 }
 
-func (q *queue) end(t *turn) { q.busy, q.inProgress = q.busy-1, max(0, q.inProgress-t.cost) }
+func (q *computeQueue) end(t *queuedRequest) {
+	q.busy, q.inProgress = q.busy-1, max(0, q.inProgress-t.cost)
+}
 
-// forget removes a finished request from its client's count. The caller holds mu.
-func (q *queue) forget(t *turn) {
+// decrementClient removes a finished request from its client's count. The caller holds mu.
+func (q *computeQueue) decrementClient(t *queuedRequest) {
 	t.q = nil
 	if q.clients[t.client]--; q.clients[t.client] <= 0 {
 		delete(q.clients, t.client)
@@ -250,11 +252,11 @@ func (q *queue) forget(t *turn) {
 }
 
 // dispatch starts waiting requests, in order of priority, while slots are free. The caller holds mu.
-func (q *queue) dispatch() {
-	now := q.seconds()
+func (q *computeQueue) dispatch() {
+	now := q.elapsedSeconds()
 	q.shed(now)
 	for q.busy < q.slots && len(q.waiting) > 0 {
-		t := heap.Pop(&q.waiting).(*turn)
+		t := heap.Pop(&q.waiting).(*queuedRequest)
 		if q.busy > 0 && now+t.cost > t.deadline {
 			t.ready <- errLate
 			continue
@@ -272,13 +274,13 @@ const shedEvery = 0.01
 
 // shed refuses the waiting requests that will miss their deadline, so that their clients can still try another replica.
 // The caller holds mu.
-func (q *queue) shed(now float64) {
+func (q *computeQueue) shed(now float64) {
 	if len(q.waiting) < 2 || now-q.lastShed < shedEvery {
 		return
 	}
 	q.lastShed = now
 	work := q.inProgress / 2
-	for _, t := range slices.SortedFunc(slices.Values(q.waiting), func(a, b *turn) int { return cmp.Compare(a.key, b.key) }) {
+	for _, t := range slices.SortedFunc(slices.Values(q.waiting), func(a, b *queuedRequest) int { return cmp.Compare(a.key, b.key) }) {
 		if now+work/q.pace.is+t.cost > t.deadline {
 			heap.Remove(&q.waiting, t.at)
 			t.ready <- errLate
@@ -288,25 +290,25 @@ func (q *queue) shed(now float64) {
 	}
 }
 
-// crowded estimates whether a new request would miss its deadline. It uses only the client and the mean cost, not the
+// wouldMissDeadline estimates whether a new request would miss its deadline. It uses only the client and the mean cost, not the
 // request's contents, because under overload even reading the refused requests would take too long.
 //
 // The estimate includes the time to read other requests in two cases only: if bodies are waiting to be decoded, and for
 // a gRPC request with a deadline. Slow clients can inflate that time, so it must not cause the refusal of requests that
 // have only a queue timeout. Over HTTP, reading is slow only while bodies wait; at other times an outdated measurement
 // would make an idle server refuse requests.
-func (q *queue) crowded(ctx context.Context, client any, http, decoding bool) bool {
+func (q *computeQueue) wouldMissDeadline(ctx context.Context, client any, http, decoding bool) bool {
 	deadline, waitOnly := q.deadline(ctx)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	now := q.seconds()
+	now := q.elapsedSeconds()
 	if waitOnly {
 		deadline += q.meanCost
 	}
 	if !math.IsInf(deadline, 1) {
 		before := 0.0
 		if decoding || !waitOnly && !http {
-			before = max(readMargin*q.reads.lag(now), q.reads.count(now)*q.meanCost/q.pace.is)
+			before = max(readMargin*q.reads.medianReadTime(now), q.reads.count(now)*q.meanCost/q.pace.is)
 		}
 		if !q.inTime(now, now+q.meanCost*float64(q.clients[client]+1), q.meanCost, deadline, before) {
 			return true
@@ -316,25 +318,25 @@ func (q *queue) crowded(ctx context.Context, client any, http, decoding bool) bo
 	return false
 }
 
-// waits reports whether any request is waiting.
-func (q *queue) waits() bool {
+// hasWaiters reports whether any request is waiting.
+func (q *computeQueue) hasWaiters() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.waiting) > 0
 }
 
-// arrives records that a request has been read, given the time since it was admitted.
-func (q *queue) arrives(took time.Duration) {
+// recordReadTime records that a request has been read, given the time since it was admitted.
+func (q *computeQueue) recordReadTime(took time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.reads.arrived(q.seconds(), took.Seconds())
+	q.reads.recordRead(q.elapsedSeconds(), took.Seconds())
 }
 
-// costs holds moving averages of a model's cost per row, in seconds. It has one entry for each power-of-two range of
+// rowCosts holds moving averages of a model's cost per row, in seconds. It has one entry for each power-of-two range of
 // the number of rows in a request. 0 means unknown.
-type costs [16]float64
+type rowCosts [16]float64
 
-func (c *costs) learn(rows int, each float64) {
+func (c *rowCosts) learn(rows int, each float64) {
 	e := &c[min(bits.Len(uint(rows)), len(c)-1)]
 	if *e == 0 {
 		*e = each
@@ -343,7 +345,7 @@ func (c *costs) learn(rows int, each float64) {
 }
 
 // estimate returns the expected time for the given number of rows, based on the nearest request size with a known cost.
-func (c *costs) estimate(rows int) float64 {
+func (c *rowCosts) estimate(rows int) float64 {
 	if c == nil {
 		return 0
 	}
@@ -358,9 +360,9 @@ func (c *costs) estimate(rows int) float64 {
 	return 0
 }
 
-// pace measures the throughput under load, in seconds of work per second. It is below the number of processors if they
+// throughputMeter measures the throughput under load, in seconds of work per second. It is below the number of processors if they
 // also have other work, such as reading requests.
-type pace struct {
+type throughputMeter struct {
 	is, most    float64
 	done, since float64
 }
@@ -368,7 +370,7 @@ type pace struct {
 // paceEvery is the length, in seconds, of one throughput measurement.
 const paceEvery = 0.05
 
-func (p *pace) count(now, work float64, crowd bool) {
+func (p *throughputMeter) addWork(now, work float64, crowd bool) {
 	p.done += work
 	switch {
 	case !crowd:
@@ -399,15 +401,15 @@ func (c *pendingReads) count(now float64) float64 { return c.n * math.Exp2((c.no
 
 func (c *pendingReads) add(now, n float64) { c.n, c.noted = max(0, c.count(now)+n), now }
 
-func (c *pendingReads) arrived(now, took float64) {
+func (c *pendingReads) recordRead(now, took float64) {
 	c.add(now, -math.Exp2(-took/readHalfLife))
-	c.turn(now)
+	c.rotateWindow(now)
 	c.took[c.seen%len(c.took)] = took
 	c.seen++
 }
 
-// turn starts a new window if the current one has ended.
-func (c *pendingReads) turn(now float64) {
+// rotateWindow starts a new window if the current one has ended.
+func (c *pendingReads) rotateWindow(now float64) {
 	w := int(now / lagEvery)
 	if w == c.window {
 		return
@@ -420,31 +422,31 @@ func (c *pendingReads) turn(now float64) {
 	c.window, c.seen = w, 0
 }
 
-// lag returns the median read time of recent requests. The median reflects delays in the server, not individual slow
+// medianReadTime returns the median read time of recent requests. The median reflects delays in the server, not individual slow
 // clients. Without recent requests it is 0, so that a request is admitted and provides a new measurement.
-func (c *pendingReads) lag(now float64) float64 {
-	c.turn(now)
+func (c *pendingReads) medianReadTime(now float64) float64 {
+	c.rotateWindow(now)
 	return c.median
 }
 
-// turns is a heap of waiting requests, ordered by priority.
-type turns []*turn
+// requestHeap is a heap of waiting requests, ordered by priority.
+type requestHeap []*queuedRequest
 
-func (h turns) Len() int           { return len(h) }
-func (h turns) Less(i, j int) bool { return h[i].key < h[j].key }
-func (h turns) Swap(i, j int) {
+func (h requestHeap) Len() int           { return len(h) }
+func (h requestHeap) Less(i, j int) bool { return h[i].key < h[j].key }
+func (h requestHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
 	h[i].at, h[j].at = i, j
 }
 
 // Push and Pop implement heap.Interface.
-func (h *turns) Push(x any) {
-	t := x.(*turn)
+func (h *requestHeap) Push(x any) {
+	t := x.(*queuedRequest)
 	t.at = len(*h)
 	*h = append(*h, t)
 }
 
-func (h *turns) Pop() any {
+func (h *requestHeap) Pop() any {
 	old := *h
 	t := old[len(old)-1]
 	old[len(old)-1] = nil

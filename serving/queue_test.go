@@ -12,7 +12,7 @@ import (
 )
 
 // compute enters q, takes the time that its rows need, and then sends the client's name to done.
-func compute(ctx context.Context, q *queue, client string, rows int, each time.Duration, done chan<- string) error {
+func compute(ctx context.Context, q *computeQueue, client string, rows int, each time.Duration, done chan<- string) error {
 	turn, err := q.enter(ctx, client, "m", rows)
 	if err != nil {
 		return err
@@ -52,7 +52,7 @@ func TestQueueOrder(t *testing.T) {
 }
 
 // learn runs one request so that q estimates a millisecond per row.
-func learn(t *testing.T, q *queue, done chan string) {
+func learn(t *testing.T, q *computeQueue, done chan string) {
 	t.Helper()
 	if err := compute(t.Context(), q, "x", 10, time.Millisecond, done); err != nil {
 		t.Fatal(err)
@@ -144,23 +144,23 @@ func TestLagRefuses(t *testing.T) {
 		q := newQueue(2, time.Now)
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
-		if q.crowded(ctx, "", false, false) {
+		if q.wouldMissDeadline(ctx, "", false, false) {
 			t.Error("crowded from the start")
 		}
 		for range 20 {
-			q.arrives(400 * time.Millisecond)
+			q.recordReadTime(400 * time.Millisecond)
 		}
 		<-time.After(50 * time.Millisecond)
-		if !q.crowded(ctx, "", false, false) {
+		if !q.wouldMissDeadline(ctx, "", false, false) {
 			t.Error("requests take 400 ms to arrive, and one with 100 ms left is let in")
 		}
-		if q.crowded(ctx, "", true, false) || !q.crowded(ctx, "", true, true) {
+		if q.wouldMissDeadline(ctx, "", true, false) || !q.wouldMissDeadline(ctx, "", true, true) {
 			t.Error("over HTTP the lag is to count while bodies wait to be decoded, and only then")
 		}
 		<-time.After(time.Second)
 		again, stop := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer stop()
-		if q.crowded(again, "", false, false) {
+		if q.wouldMissDeadline(again, "", false, false) {
 			t.Error("nobody is let in to find out that it is better")
 		}
 	})
@@ -184,7 +184,7 @@ func TestQueueParts(t *testing.T) {
 		if len(done) > 0 {
 			t.Fatal("two compute at a time")
 		}
-		if err := large.next(ctx, 100); err != nil {
+		if err := large.yieldBetweenParts(ctx, 100); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -192,7 +192,7 @@ func TestQueueParts(t *testing.T) {
 			t.Error("the small request did not go first")
 		}
 		cancel()
-		if err := large.next(ctx, 100); !errors.Is(err, context.Canceled) {
+		if err := large.yieldBetweenParts(ctx, 100); !errors.Is(err, context.Canceled) {
 			t.Errorf("a request goes on without its client: %v", err)
 		}
 		large.leave(false)
@@ -235,14 +235,14 @@ func TestSlowClientIsNoCrowd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(2, time.Now)
 		for range 50 {
-			q.arrives(2 * time.Second)
-			q.arrives(time.Millisecond)
-			q.arrives(time.Millisecond)
+			q.recordReadTime(2 * time.Second)
+			q.recordReadTime(time.Millisecond)
+			q.recordReadTime(time.Millisecond)
 			<-time.After(10 * time.Millisecond)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
-		if q.crowded(ctx, "", false, false) {
+		if q.wouldMissDeadline(ctx, "", false, false) {
 			t.Error("a request is refused since another client is slow")
 		}
 	})
@@ -261,7 +261,7 @@ func TestHeadersCount(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 			defer cancel()
 			for i := range 1000 {
-				if !q.crowded(ctx, i, false, false) {
+				if !q.wouldMissDeadline(ctx, i, false, false) {
 					in++
 				}
 			}

@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// refusal is the error of a request that was refused because the server is overloaded.
-type refusal struct {
+// overloadRefusal is the error of a request that was refused because the server is overloaded.
+type overloadRefusal struct {
 	error
 	after time.Duration
 }
 
-func (r *refusal) Unwrap() error { return r.error }
+func (r *overloadRefusal) Unwrap() error { return r.error }
 
 // RetryAfter returns the time after which the client may retry. Package rpc passes it to the client.
-func (r *refusal) RetryAfter() time.Duration { return r.after }
+func (r *overloadRefusal) RetryAfter() time.Duration { return r.after }
 
 // retryPacer spreads the retries of refused requests over time. A refusal is cheap, but clients that all retry at once
 // would leave no time for predictions.
@@ -55,7 +55,7 @@ func (r *retryPacer) after(now time.Time) time.Duration {
 // withRetryAfter adds a retry delay to err if it reports overload.
 func (s *Server) withRetryAfter(err error) error {
 	if errors.Is(err, errLate) || errors.Is(err, errOverloaded) {
-		return &refusal{err, s.retries.after(s.cfg.Now())}
+		return &overloadRefusal{err, s.retries.after(s.cfg.Now())}
 	}
 	return err
 }

@@ -62,7 +62,7 @@ type Config struct {
 	// and a negative value means no limit.
 	QueueTimeout time.Duration
 	// Isolator runs engines that could crash the process. If it is nil, all engines run in this process.
-	Isolator engine.Isolator
+	Isolator engine.IsolatedCompiler
 	// Tables caches the table files that successive versions of a large model share, so that the other roles of the
 	// process can use the same copy. If it is nil, these tables are shared only within the server.
 	Tables *snapshot.Cache
@@ -115,12 +115,12 @@ type Server struct {
 	metrics *metrics
 	health  *health.Server
 	slots   chan struct{}
-	queue   *queue
+	queue   *computeQueue
 	// readings is the queue of large bodies that wait to be decoded; see Reading.
-	readings *queue
+	readings *computeQueue
 	retries  *retryPacer
 	loading  chan struct{} // semaphore with one token for each version that is being loaded
-	bodies   *rpc.Bodies
+	bodies   *rpc.RequestMemory
 	running  atomic.Bool
 	leaving  atomic.Bool
 	// standalone is set by NewStandalone: the server has one version, and follows neither store nor topic.
@@ -129,7 +129,7 @@ type Server struct {
 	// mu guards the fields models, scanned and ready. Models are never removed. Server.ready never returns to false; a
 	// shutdown sets Server.leaving instead.
 	mu      sync.RWMutex
-	models  map[string]*served
+	models  map[string]*servedModel
 	scanned bool
 	ready   bool
 	// rescan requests a new listing of the store's models.
@@ -175,7 +175,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		cfg: cfg, log: cfg.Logger, health: health.NewServer(), slots: make(chan struct{}, cfg.MaxConcurrent),
-		models: map[string]*served{}, rescan: make(chan struct{}, 1), counted: make(chan struct{}, 1), loading: make(chan struct{}, processors()), bodies: rpc.NewBodies(cfg.MaxBodies),
+		models: map[string]*servedModel{}, rescan: make(chan struct{}, 1), counted: make(chan struct{}, 1), loading: make(chan struct{}, processors()), bodies: rpc.NewBodies(cfg.MaxBodies),
 	}
 	s.queue, s.readings, s.retries = newQueue(processors(), cfg.Now), newQueue(processors(), cfg.Now), newRetryPacer(processors())
 	var err error
@@ -202,7 +202,7 @@ func (s *Server) Run(ctx context.Context) error {
 		return nil
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	follow := func(m *served) { g.Go(func() error { s.follow(ctx, m); return nil }) }
+	follow := func(m *servedModel) { g.Go(func() error { s.followChampions(ctx, m); return nil }) }
 	for _, m := range s.models { // no lock is needed, because only discover adds models after New
 		follow(m)
 	}
@@ -218,7 +218,7 @@ func (s *Server) Run(ctx context.Context) error {
 }
 
 // Bodies returns the memory budget for requests, which the gRPC listener shares.
-func (s *Server) Bodies() *rpc.Bodies { return s.bodies }
+func (s *Server) Bodies() *rpc.RequestMemory { return s.bodies }
 
 // Live returns the number of the version that answers requests that name no version, or 0 if there is none.
 func (s *Server) Live(model string) int64 {
@@ -264,34 +264,34 @@ func (s *Server) modelsKnown() bool {
 // Hint tells the server that a model may have a new champion, so that it need not wait for the next poll.
 func (s *Server) Hint(model string) {
 	if m := s.model(model); m != nil {
-		poke(m.hint)
+		trySignal(m.hint)
 		return
 	}
-	poke(s.rescan)
+	trySignal(s.rescan)
 }
 
-func poke(c chan struct{}) {
+func trySignal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
 	}
 }
 
-func (s *Server) model(name string) *served {
+func (s *Server) model(name string) *servedModel {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.models[name]
 }
 
 // add registers a model, unless it is already registered.
-func (s *Server) add(name string) (m *served, added bool) {
+func (s *Server) add(name string) (m *servedModel, added bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if m := s.models[name]; m != nil {
 		return m, false
 	}
-	m = &served{
-		name: name, hint: make(chan struct{}, 1), started: make(chan struct{}), deltas: make(chan arrival),
+	m = &servedModel{
+		name: name, hint: make(chan struct{}, 1), started: make(chan struct{}), deltas: make(chan incomingDelta),
 		loads: make(chan loadRequest), stopped: make(chan struct{}), held: map[int64]*heldVersion{},
 	}
 	s.models[name] = m
@@ -299,9 +299,9 @@ func (s *Server) add(name string) (m *served, added bool) {
 	return m, true
 }
 
-// settle recomputes readiness after a model was discovered or a version went live. If Config.Models is set, each of
+// updateReadiness recomputes readiness after a model was discovered or a version went live. If Config.Models is set, each of
 // those models needs a version. Otherwise each discovered model that has a champion record needs one.
-func (s *Server) settle() {
+func (s *Server) updateReadiness() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ready || !s.scanned {

@@ -20,7 +20,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	goleak.VerifyTestMain(m)
 }
 
@@ -77,7 +77,7 @@ func (w *world) write(f *snapshot.VersionFiles) {
 // champion.
 func (w *world) crown(model string, version int64, changes ...func(*tidemill.Champion)) {
 	w.t.Helper()
-	c, err := registry.Champions(w.store, model)
+	c, err := registry.ChampionChain(w.store, model)
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -40,11 +40,11 @@ func TestStaleness(t *testing.T) {
 // The polling interval grows with the number of models, so the total rate of polls is bounded.
 func TestIdleByTheNumberOfModels(t *testing.T) {
 	for models, want := range map[int]time.Duration{1: 10 * time.Second, 30: 10 * time.Second, 300: 100 * time.Second} {
-		s := &Server{cfg: Config{Idle: 10 * time.Second}, models: map[string]*served{}}
+		s := &Server{cfg: Config{Idle: 10 * time.Second}, models: map[string]*servedModel{}}
 		for i := range models {
 			s.models[strconv.Itoa(i)] = nil
 		}
-		if got := s.idle(); got != want {
+		if got := s.idlePollInterval(); got != want {
 			t.Errorf("each of %d models is looked at every %v, not %v", models, got, want)
 		}
 	}

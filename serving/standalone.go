@@ -23,9 +23,9 @@ func NewStandalone(ctx context.Context, cfg Config, model string, number int64) 
 		return nil, nil, err
 	}
 	s.cfg.Store = nil // lets the garbage collector free an in-memory store
-	s.live(m, v, start)
+	s.installChampion(m, v, start)
 	close(m.started)
-	return s, func() { m.clear(); m.memory.Drop() }, nil
+	return s, func() { m.clear(); m.memory.Clear() }, nil
 }
 
 // missingAggregates returns the error for a request that lacks aggregates which the server cannot compute.

@@ -30,7 +30,7 @@ type Input struct {
 	// the number of rows that have no value.
 	Missing int
 
-	ragged *ragged // row lengths of a list column; set by the method measure
+	ragged *ragged // row lengths of a list column; set by the method measureRowLengths
 }
 
 // Values are a tensor's elements in order. Which slice is used depends on the datatype.
@@ -45,10 +45,10 @@ type Values struct {
 	parsed bool // the values were parsed from text, so times are already in the column's unit
 }
 
-type kind byte
+type elementKind byte
 
 const (
-	kindBool kind = iota
+	kindBool elementKind = iota
 	kindInt
 	kindUint64
 	kindFloat
@@ -58,7 +58,7 @@ const (
 // datatype is a datatype of the Open Inference Protocol.
 type datatype struct {
 	name     string
-	kind     kind
+	kind     elementKind
 	size     int // size of an element in bytes; 0 for BYTES
 	min, max int64
 }
@@ -149,13 +149,13 @@ func (t *Input) decode() (datatype, *Values, error) {
 		v, err = decodeRaw(t.Raw, d, n)
 	}
 	if err == nil && t.Nulls != "" {
-		v.Nulls, err = positions(t.Nulls, n)
+		v.Nulls, err = parseMissingMask(t.Nulls, n)
 	}
 	return d, v, err
 }
 
-// positions parses a comma-separated list of missing positions into a mask of n elements.
-func positions(list string, n int) ([]bool, error) {
+// parseMissingMask parses a comma-separated list of missing positions into a mask of n elements.
+func parseMissingMask(list string, n int) ([]bool, error) {
 	nulls := make([]bool, n)
 	for at := range strings.SplitSeq(list, ",") {
 		i, err := strconv.Atoi(at)
@@ -167,7 +167,7 @@ func positions(list string, n int) ([]bool, error) {
 	return nulls, nil
 }
 
-func (v *Values) count(k kind) int {
+func (v *Values) count(k elementKind) int {
 	switch k {
 	case kindUint64:
 		return len(v.Uints)
@@ -235,7 +235,7 @@ func rawFloats(dst []float64, raw []byte, d datatype) {
 	for i := range dst {
 		switch d.name {
 		case "FP16":
-			dst[i] = half(binary.LittleEndian.Uint16(raw[2*i:]))
+			dst[i] = decodeFloat16(binary.LittleEndian.Uint16(raw[2*i:]))
 		case "BF16":
 			dst[i] = float64(math.Float32frombits(uint32(binary.LittleEndian.Uint16(raw[2*i:])) << 16))
 		case "FP32":
@@ -246,8 +246,8 @@ func rawFloats(dst []float64, raw []byte, d datatype) {
 	}
 }
 
-// half returns the value of an IEEE 754 binary16 number.
-func half(h uint16) float64 {
+// decodeFloat16 returns the value of an IEEE 754 binary16 number.
+func decodeFloat16(h uint16) float64 {
 	sign := 1.0
 	if h&0x8000 != 0 {
 		sign = -1
@@ -294,10 +294,10 @@ func decodeBytes(raw []byte, n int) (*Values, error) {
 	return v, nil
 }
 
-// element describes element i for an error message: its row and, in a list, its position in the row.
-func (t *Input) element(i int) string {
+// describeElement describes element i for an error message: its row and, in a list, its position in the row.
+func (t *Input) describeElement(i int) string {
 	if t.ragged != nil {
-		row, place := t.ragged.row(max(i, 0))
+		row, place := t.ragged.locateElement(max(i, 0))
 		return fmt.Sprintf("row %d, element %d", row, place)
 	}
 	if len(t.Shape) == 2 && t.Shape[1] > 1 {

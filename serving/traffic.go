@@ -33,20 +33,20 @@ type Traffic struct {
 // FirstLatency is the upper bound of the first bucket of Traffic.Latency.
 const FirstLatency = 50 * time.Microsecond
 
-// traffic counts a model's requests.
-type traffic struct {
+// requestStats counts a model's requests.
+type requestStats struct {
 	answered, refused, wrong, failed, cancelled atomic.Int64
 	rows, last                                  atomic.Int64 // number of predicted rows, and time of the last answer in Unix milliseconds
 	took, queued, computed, lost                atomic.Int64
 	latency                                     [18]atomic.Int64
 }
 
-// done counts a request that ended with the answer a or the error err.
-func (t *traffic) done(a *Answer, err error, took time.Duration, at time.Time) {
+// countRequest counts a request that ended with the answer a or the error err.
+func (t *requestStats) countRequest(a *Answer, err error, took time.Duration, at time.Time) {
 	took = max(0, took)
 	if err != nil {
 		t.lost.Add(int64(took))
-		t.kind(err).Add(1)
+		t.errorCounter(err).Add(1)
 		return
 	}
 	t.answered.Add(1)
@@ -62,7 +62,7 @@ func (t *traffic) done(a *Answer, err error, took time.Duration, at time.Time) {
 	t.latency[i].Add(1)
 }
 
-func (t *traffic) kind(err error) *atomic.Int64 {
+func (t *requestStats) errorCounter(err error) *atomic.Int64 {
 	switch status.Code(rpc.ToStatus(err)) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.ResourceExhausted:
 		return &t.refused
@@ -121,7 +121,7 @@ func (s *Server) Troubles() map[string]string {
 // Example returns one of the champion's probe rows, as a JSON value for each input column. The result is empty if the
 // version has no probe rows.
 func (s *Server) Example(ctx context.Context, model string) (map[string]json.RawMessage, error) {
-	m, err := s.named(ctx, Describe, model)
+	m, err := s.authorizedModel(ctx, Describe, model)
 	if err != nil {
 		return nil, err
 	}

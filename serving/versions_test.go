@@ -275,7 +275,7 @@ func TestDamagedChampionRecord(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}})
 	w.publish("m", 1)
 	w.publish("m", 2)
-	champions, err := registry.Champions(w.store, "m")
+	champions, err := registry.ChampionChain(w.store, "m")
 	if err == nil {
 		err = w.store.WriteAll(t.Context(), champions.Name(2), []byte("damaged"), nil)
 	}

@@ -32,13 +32,13 @@ func (s *Server) discover(ctx context.Context, follow func(name string)) {
 	for {
 		var err error
 		if len(s.cfg.Models) == 0 {
-			err = s.scan(ctx, follow)
+			err = s.followStoredModels(ctx, follow)
 		}
 		if err == nil {
 			s.mu.Lock()
 			s.scanned = true
 			s.mu.Unlock()
-			s.settle()
+			s.updateReadiness()
 		}
 		if err != nil && ctx.Err() == nil && !failed {
 			s.log.Warn("the store's models cannot be listed", "error", err)
@@ -48,7 +48,7 @@ func (s *Server) discover(ctx context.Context, follow func(name string)) {
 			<-ctx.Done()
 			return
 		}
-		timer.Reset(max(s.cfg.Poll, s.idle()))
+		timer.Reset(max(s.cfg.Poll, s.idlePollInterval()))
 		select {
 		case <-ctx.Done():
 			return
@@ -58,8 +58,8 @@ func (s *Server) discover(ctx context.Context, follow func(name string)) {
 	}
 }
 
-// scan calls follow for every model that has a directory in the store.
-func (s *Server) scan(ctx context.Context, follow func(name string)) error {
+// followStoredModels calls follow for every model that has a directory in the store.
+func (s *Server) followStoredModels(ctx context.Context, follow func(name string)) error {
 	const root = "models/"
 	objects, listErr := s.cfg.Store.List(&blob.ListOptions{Prefix: root, Delimiter: "/"}).All(ctx)
 	for o := range objects {
@@ -71,18 +71,18 @@ func (s *Server) scan(ctx context.Context, follow func(name string)) error {
 	return listErr()
 }
 
-// follow applies a model's champion records until ctx ends. It is the only goroutine that changes which version the
+// followChampions applies a model's champion records until ctx ends. It is the only goroutine that changes which version the
 // model serves.
-func (s *Server) follow(ctx context.Context, m *served) {
+func (s *Server) followChampions(ctx context.Context, m *servedModel) {
 	defer close(m.stopped)
-	chain, err := registry.Champions(s.cfg.Store, m.name)
+	chain, err := registry.ChampionChain(s.cfg.Store, m.name)
 	if err != nil { // unexpected, because the model's name was already validated
 		s.log.Error("a model cannot be followed", "model", m.name, "error", err)
 		return
 	}
 	var (
 		core     Core
-		earlier  former
+		earlier  formerChampionLoad
 		names    labelState
 		complain string
 		backoff  time.Duration
@@ -100,20 +100,20 @@ func (s *Server) follow(ctx context.Context, m *served) {
 		case <-m.hint:
 			hinted = true
 		case d := <-m.deltas:
-			d.done <- s.arrive(ctx, m, d.Delta)
+			d.done <- s.handleDelta(ctx, m, d.Delta)
 			continue
 		case req := <-m.loads:
 			req.done <- s.loadHeld(ctx, m, req.number)
 			continue
 		case <-m.expiry:
-			s.expire(m)
+			s.discardDeltas(m)
 			continue
 		}
 		err := s.catchUp(ctx, m, chain, &core, false)
 		if errors.Is(err, errRewritten) {
 			s.unloadAfterRestore(ctx, m)
-			core, earlier, names = Core{}, former{}, labelState{}
-			if chain, err = registry.Champions(s.cfg.Store, m.name); err == nil {
+			core, earlier, names = Core{}, formerChampionLoad{}, labelState{}
+			if chain, err = registry.ChampionChain(s.cfg.Store, m.name); err == nil {
 				err = s.catchUp(ctx, m, chain, &core, false)
 			}
 		}
@@ -131,13 +131,13 @@ func (s *Server) follow(ctx context.Context, m *served) {
 			wait = backoff
 		} else {
 			complain, backoff = "", 0
-			wait = max(wait, s.idle())
+			wait = max(wait, s.idlePollInterval())
 			m.loadError.Store(nil)
 			if more, err := s.loadFormer(ctx, m, chain, &earlier); err == nil && more {
 				wait = 0
 			}
 			if time.Since(m.loaded) > memoryLasts {
-				m.memory.Drop()
+				m.memory.Clear()
 			}
 		}
 		if wait > 0 && !errors.Is(err, tidemill.ErrUnavailable) {
@@ -150,8 +150,8 @@ func (s *Server) follow(ctx context.Context, m *served) {
 // pollsPerIdle is the maximum number of models that are polled per Config.Idle, however many models there are.
 const pollsPerIdle = 30
 
-// idle returns the polling interval for a model that gets no hints.
-func (s *Server) idle() time.Duration {
+// idlePollInterval returns the polling interval for a model that gets no hints.
+func (s *Server) idlePollInterval() time.Duration {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.cfg.Idle * time.Duration(max(pollsPerIdle, len(s.models))) / pollsPerIdle
@@ -160,7 +160,7 @@ func (s *Server) idle() time.Duration {
 // catchUp reads the last champion record and serves its version, skipping any records in between. If the last record is
 // damaged, it applies the one before and still returns the error. The boolean argument is true if the caller already
 // holds one of the slots that limit concurrent loads.
-func (s *Server) catchUp(ctx context.Context, m *served, chain *snapshot.Chain, core *Core, placed bool) error {
+func (s *Server) catchUp(ctx context.Context, m *servedModel, chain *snapshot.Chain, core *Core, placed bool) error {
 	_, rec, damage := registry.LastChampion(ctx, chain)
 	if err := s.sameHistory(ctx, m, rec); err != nil {
 		return err
@@ -171,7 +171,7 @@ func (s *Server) catchUp(ctx context.Context, m *served, chain *snapshot.Chain, 
 	m.awaited.Store(rec != nil)
 	m.chainRead.Store(true)
 	if rec == nil && m.champion.Load() != nil {
-		gone, err := registry.Deleted(ctx, chain)
+		gone, err := registry.IsModelDeleted(ctx, chain)
 		if err != nil || !gone {
 			return err
 		}
@@ -185,7 +185,7 @@ func (s *Server) catchUp(ctx context.Context, m *served, chain *snapshot.Chain, 
 	}
 	next, ok := core.Next(rec)
 	if !ok {
-		s.settle()
+		s.updateReadiness()
 		return damage
 	}
 	if !placed && !m.has(next) {
@@ -205,7 +205,7 @@ func (s *Server) catchUp(ctx context.Context, m *served, chain *snapshot.Chain, 
 			return err
 		}
 	} else if now := m.champion.Load(); now == nil || now.number != next || now.generation != 0 {
-		v := m.find(next)
+		v := m.findFormerChampion(next)
 		if v == nil {
 			v = m.pinLoaded(next) // the version may already be loaded because a label refers to it
 		}
@@ -219,10 +219,10 @@ func (s *Server) catchUp(ctx context.Context, m *served, chain *snapshot.Chain, 
 			}
 		}
 		if registry.TakesUpdates(rec) && m.isAheadOf(v) {
-			before := m.advance(v)
+			before := m.replaceBaseVersion(v)
 			s.log.Info("version is live, with newer live updates", "model", m.name, "version", v.number, "before", before, "took", s.cfg.Now().Sub(start))
 		} else {
-			s.live(m, v, start)
+			s.installChampion(m, v, start)
 		}
 	}
 	s.updateSubscription(ctx, m, rec)
@@ -233,10 +233,10 @@ func (s *Server) catchUp(ctx context.Context, m *served, chain *snapshot.Chain, 
 
 // serveConstant makes the constant baseline of rec answer instead of its version. The version still defines the inputs
 // of requests.
-func (s *Server) serveConstant(ctx context.Context, m *served, rec *tidemill.Champion, start time.Time) error {
+func (s *Server) serveConstant(ctx context.Context, m *servedModel, rec *tidemill.Champion, start time.Time) error {
 	v := m.champion.Load() // only this goroutine changes the champion
 	if v == nil || v.number != rec.Version {
-		v = m.find(rec.Version)
+		v = m.findFormerChampion(rec.Version)
 	}
 	if v == nil {
 		var err error
@@ -251,7 +251,7 @@ func (s *Server) serveConstant(ctx context.Context, m *served, rec *tidemill.Cha
 		return fmt.Errorf("champion record %d of model %s has a constant baseline of %d values for %d outputs: %w", rec.Seq, m.name, len(rec.Constant), v.model.Outputs(), tidemill.ErrCorrupt)
 	}
 	s.log.Warn("the constant baseline is serving instead of a version", "model", m.name, "version", rec.Version, "why", rec.Why)
-	s.live(m, newConstant(v, rec.Constant), start)
+	s.installChampion(m, newConstant(v, rec.Constant), start)
 	return nil
 }
 
@@ -259,7 +259,7 @@ func (s *Server) serveConstant(ctx context.Context, m *served, rec *tidemill.Cha
 // rec's version damaged or too large for its memory. Like the trainer in that case, it considers only lower version
 // numbers, because higher ones were rejected in favour of rec. The champion is retried, and serves once it can be
 // loaded.
-func (s *Server) serveFormerChampion(ctx context.Context, m *served, chain *snapshot.Chain, rec *tidemill.Champion) error {
+func (s *Server) serveFormerChampion(ctx context.Context, m *servedModel, chain *snapshot.Chain, rec *tidemill.Champion) error {
 	start := s.cfg.Now()
 	for {
 		var err error
@@ -269,7 +269,7 @@ func (s *Server) serveFormerChampion(ctx context.Context, m *served, chain *snap
 		v, err := s.load(ctx, m, rec.Version)
 		if err == nil {
 			s.log.Warn("a former champion serves, since the last one cannot be loaded", "model", m.name, "version", rec.Version)
-			s.live(m, v, start)
+			s.installChampion(m, v, start)
 			return nil
 		}
 		if !errors.Is(err, tidemill.ErrCorrupt) && !errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrFull) {
@@ -278,8 +278,8 @@ func (s *Server) serveFormerChampion(ctx context.Context, m *served, chain *snap
 	}
 }
 
-// live makes v the champion of m, and updates metrics, log, health status and callbacks.
-func (s *Server) live(m *served, v *version, start time.Time) {
+// installChampion makes v the champion of m, and updates metrics, log, health status and callbacks.
+func (s *Server) installChampion(m *servedModel, v *version, start time.Time) {
 	before := m.setChampion(v)
 	at := s.cfg.Now()
 	s.metrics.swap.WithLabelValues(m.name).Observe(at.Sub(start).Seconds())
@@ -288,12 +288,12 @@ func (s *Server) live(m *served, v *version, start time.Time) {
 	s.metrics.version.WithLabelValues(m.name, "previous").Set(float64(before))
 	s.log.Info("version is live", "model", m.name, "version", v.number, "before", before, "took", at.Sub(start))
 	s.health.SetServingStatus("model/"+m.name, healthpb.HealthCheckResponse_SERVING)
-	s.settle()
+	s.updateReadiness()
 	s.reportFreshness(m, v)
 }
 
 // reportFreshness updates the freshness metrics and calls the callback for v, which is now serving.
-func (s *Server) reportFreshness(m *served, v *version) {
+func (s *Server) reportFreshness(m *servedModel, v *version) {
 	created, watermark := v.freshness()
 	s.metrics.created.WithLabelValues(m.name).Set(float64(created.UnixMilli()) / 1e3)
 	s.metrics.watermark.WithLabelValues(m.name).Set(float64(dataTime(created, watermark).UnixMilli()) / 1e3)

@@ -53,7 +53,7 @@ type windowState struct {
 	next         atomic.Pointer[tidemill.Cut] // position up to which the topic has been read; set before opened
 	ready        chan struct{}
 	grown        chan struct{} // signals that the job has more partitions; capacity 1
-	lookers      sync.Pool     // pool of *windowed.Looker
+	lookers      sync.Pool     // pool of *windowed.QueryBuffers
 
 	users      int // number of versions that use this state; guarded by served.mu
 	partitions int // largest number of partitions in any version's cut; guarded by served.mu
@@ -68,9 +68,9 @@ const (
 
 // acquireWindows returns the window state that a version's requests need, or nil if the version has no windowed
 // aggregates. The caller must pass it to releaseWindows later.
-func (s *Server) acquireWindows(ctx context.Context, m *served, p *predict.Model) (*windowState, error) {
-	plan := p.Memory()
-	if !plan.Aggregates() || s.standalone {
+func (s *Server) acquireWindows(ctx context.Context, m *servedModel, p *predict.Model) (*windowState, error) {
+	plan := p.WindowPlan()
+	if !plan.HasAggregates() || s.standalone {
 		return nil, nil
 	}
 	spec, err := s.withPipes(ctx, p)
@@ -132,20 +132,20 @@ func (s *Server) withPipes(ctx context.Context, p *predict.Model) (*tidemill.Spe
 
 // newWindowState returns an empty window state for a version with the given spec.
 func (s *Server) newWindowState(name string, p *predict.Model, spec *tidemill.Spec) (*windowState, error) {
-	parts, err := follow.Parts(spec, p.Memory())
+	parts, err := follow.SplitPlanByTopic(spec, p.WindowPlan())
 	var f *windowState
 	for _, part := range slices.Backward(parts) {
 		f = &windowState{
 			spec: spec, job: p.Version().Job, part: part, labels: f, log: s.log.With("model", name), store: s.cfg.Store, src: s.cfg.Source,
 			ready: make(chan struct{}), grown: make(chan struct{}, 1),
 		}
-		f.lookers.New = func() any { return &windowed.Looker{Request: true} }
+		f.lookers.New = func() any { return &windowed.QueryBuffers{Request: true} }
 	}
 	return f, err
 }
 
 // releaseWindows removes one user of a window state. After the last user, the state stops following the topic.
-func (m *served) releaseWindows(f *windowState) {
+func (m *servedModel) releaseWindows(f *windowState) {
 	if f == nil {
 		return
 	}
@@ -163,7 +163,7 @@ func (m *served) releaseWindows(f *windowState) {
 func (f *windowState) follow(ctx context.Context) {
 	complained := false
 	for ctx.Err() == nil {
-		err := f.read(ctx)
+		err := f.consumeRows(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -226,7 +226,7 @@ func (f *windowState) restore(ctx context.Context, l *follow.Log) (err error) {
 	if f.follower != nil && f.identity == l.Info.Identity {
 		err = f.follower.Resume(ctx, l, start)
 	} else {
-		f.follower, err = l.Restore(ctx, f.part.Plan, start)
+		f.follower, err = l.RestoreFollower(ctx, f.part.Plan, start)
 	}
 	if err != nil {
 		return err
@@ -239,8 +239,8 @@ func (f *windowState) restore(ctx context.Context, l *follow.Log) (err error) {
 	return f.findNewestAppend(ctx, l)
 }
 
-// read adds the topic's rows to the window state until an error occurs.
-func (f *windowState) read(ctx context.Context) error {
+// consumeRows adds the topic's rows to the window state until an error occurs.
+func (f *windowState) consumeRows(ctx context.Context) error {
 	l, err := f.open(ctx)
 	if err != nil {
 		return errors.Join(err, f.useSnapshot(ctx))
@@ -339,12 +339,12 @@ func (f *windowState) addAggregates(rows arrow.RecordBatch, now time.Time, water
 		defer rows.Release()
 	}
 
-	l := f.lookers.Get().(*windowed.Looker)
+	l := f.lookers.Get().(*windowed.QueryBuffers)
 	defer f.lookers.Put(l)
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	l.LabelsUpTo = watermark
-	with, err := f.part.Plan.Look(l, f.pages, rows, now.UnixMilli())
+	with, err := f.part.Plan.QueryAggregates(l, f.pages, rows, now.UnixMilli())
 	return with, stale + l.Stale, err
 }
 

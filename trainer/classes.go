@@ -40,25 +40,25 @@ func (r *run) addsClasses(ctx context.Context, m *snapshot.Manifest, bad []snaps
 	}
 	// New values wait for more rows only in an unbounded job. A bounded job could end before the waiting rows are
 	// replayed.
-	added, waiting := classes.Admit(label, values, r.waitingLabels, m.Spec.Train.End == nil)
+	added, waiting := classes.SelectNew(label, values, r.waitingLabels, m.Spec.Train.End == nil)
 	m.WaitingLabels = waiting
 	if len(added) == 0 {
 		return false
 	}
-	err := r.use(ctx, autospec.WithClasses(&m.Spec, added))
+	err := r.setNextSpec(ctx, autospec.WithClasses(&m.Spec, added))
 	if errors.Is(err, tidemill.ErrInvalid) { // two of the new classes may be different spellings of the same number
-		err = r.use(ctx, autospec.WithClasses(&m.Spec, added[:1]))
+		err = r.setNextSpec(ctx, autospec.WithClasses(&m.Spec, added[:1]))
 	}
 	if err != nil && ctx.Err() == nil {
-		r.reply(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: fmt.Sprintf("cannot add the classes %q: %v", added, err)})
+		r.postFromQueue(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: fmt.Sprintf("cannot add the classes %q: %v", added, err)})
 		return true
 	}
-	r.reply(core.Event{Kind: core.Repeat, Number: m.Number})
+	r.postFromQueue(core.Event{Kind: core.Repeat, Number: m.Number})
 	return true
 }
 
-// use makes s the spec of the job's next generation.
-func (r *run) use(ctx context.Context, s *tidemill.Spec) error {
+// setNextSpec makes s the spec of the job's next generation.
+func (r *run) setNextSpec(ctx context.Context, s *tidemill.Spec) error {
 	m, err := r.compile(ctx, s)
 	if err == nil {
 		r.model.Store(m)
@@ -77,12 +77,12 @@ func (r *run) matchClasses(ctx context.Context, m *snapshot.Manifest, name snaps
 	}
 	if !classes.Extends(to.Spec.Label.Classes, m.Spec.Label.Classes) {
 		s := m.Spec
-		return r.use(ctx, &s)
+		return r.setNextSpec(ctx, &s)
 	}
 	name.Member = "classes-" + rand.Text()[:8] // use a fresh name, because an earlier attempt may have left files
 	wide, err := warmstart.AddClasses(ctx, r.t.cfg.Bucket, m, to, name)
 	if err == nil {
-		wide.Format = r.format()
+		wide.Format = r.manifestFormat()
 		err = snapshot.Commit(ctx, r.chain, wide)
 	}
 	return cmp.Or(err, tidemill.ErrExists)
@@ -111,7 +111,7 @@ func (r *run) replayClasses(ctx context.Context) {
 		case <-r.rewound:
 		}
 		for wait := (retry.Backoff{First: 50 * time.Millisecond, Most: time.Minute}); wait.Wait(ctx); {
-			if rows, _ := r.dead.waiting(); rows > 0 {
+			if rows, _ := r.dead.pendingRows(); rows > 0 {
 				continue
 			}
 			err := replay(ctx, r.job, r.model.Load().Spec.Label)

@@ -17,11 +17,11 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// snapshot requests one parameter server's part of a snapshot. No rows beyond the cut are granted until all servers
+// requestSnapshotPart requests one parameter server's part of a snapshot. No rows beyond the cut are granted until all servers
 // have captured it, so a repeated request gives the same state.
-func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.SnapshotRequest) {
+func (r *run) requestSnapshotPart(ctx context.Context, m tidemill.Member, req *wire.SnapshotRequest) {
 	ps, err := r.t.cfg.PS(ctx, m)
-	var w wire.Written
+	var w wire.WrittenSnapshotPart
 	began := time.Now()
 	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}); err == nil; {
 		w, err = ps.Snapshot(ctx, req, func() { r.post(ctx.Done(), core.Event{Kind: core.Marked, Number: req.Number, Member: m.ID}) })
@@ -32,7 +32,7 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 			break // the server is dead, and the next generation reassigns its shards
 		}
 		if time.Since(began) > stallAfter && ctx.Err() == nil {
-			r.failures.set(stepSnapshot, err)
+			r.failures.recordAttempt(stepSnapshot, err)
 			r.log.Warn("will try again", "what", stepSnapshot, "ps", m.ID, "err", err)
 		}
 		err = nil
@@ -45,7 +45,7 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 	}
 	if err != nil {
 		if _, alive := r.t.members.get(m.ID); alive && !errors.Is(err, tidemill.ErrFenced) { // otherwise the job is rewinding anyway
-			r.failures.set(stepSnapshot, err)
+			r.failures.recordAttempt(stepSnapshot, err)
 		}
 		r.log.Warn("snapshot failed", "number", req.Number, "ps", m.ID, "err", err)
 		// Pause, so that a full disk is not retried in a tight loop.
@@ -61,9 +61,9 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 	r.post(ctx.Done(), core.Event{Kind: core.Written, Number: req.Number, Member: m.ID, Written: &w})
 }
 
-// manifest builds a snapshot's manifest from the parts that the servers wrote. It also returns all bad rows, since the
+// buildManifest builds a snapshot's manifest from the parts that the servers wrote. It also returns all bad rows, since the
 // manifest may list only some of them.
-func (r *run) manifest(e *core.Effect) (*snapshot.Manifest, []snapshot.BadRow) {
+func (r *run) buildManifest(e *core.Effect) (*snapshot.Manifest, []snapshot.BadRow) {
 	a, compiled := r.core.Assignment(), r.model.Load()
 	m := &snapshot.Manifest{
 		Job: r.job, Model: r.spec.Model, Lineage: a.Lineage, Number: e.Number, Generation: a.Generation, Ancestor: r.origin,
@@ -108,7 +108,7 @@ func (r *run) manifest(e *core.Effect) (*snapshot.Manifest, []snapshot.BadRow) {
 			"loss": rep.Loss, "prior_loss": rep.PriorLoss, "auc": rep.AUC, "accuracy": rep.Accuracy,
 			"no_change_accuracy": rep.NoChangeAccuracy, "normalized_entropy": rep.NE, "bad_rows": float64(m.Bad()),
 		}
-		m.SetPrior(s.Prior(compiled.Engine.Outputs()), s.Weight())
+		m.SetPrior(s.BaselinePrediction(compiled.Engine.Outputs()), s.Weight())
 		r.checkLearning(s, m.BadCounts)
 	}
 	return m, home.Bad
@@ -163,7 +163,7 @@ func (r *run) setParent(m *snapshot.Manifest) {
 }
 
 func (r *run) commit(ctx context.Context, m *snapshot.Manifest, span order.Span, took, stall time.Duration) {
-	m.Format, m.Parent = r.format(), r.parent.Load()
+	m.Format, m.Parent = r.manifestFormat(), r.parent.Load()
 	err := r.retry(ctx, "commit a snapshot", func() error {
 		// The order of the rows serves to rebuild a version from the topic. That is possible only at staleness 0, so
 		// the order is not stored otherwise.
@@ -179,7 +179,7 @@ func (r *run) commit(ctx context.Context, m *snapshot.Manifest, span order.Span,
 		if was, rerr := snapshot.ReadManifest(ctx, r.chain, m.Number); rerr == nil && was.Fence == nil && was.Generation == m.Generation {
 			err = nil
 		} else {
-			r.reply(core.Event{Kind: core.Beaten, Number: m.Number})
+			r.postFromQueue(core.Event{Kind: core.Beaten, Number: m.Number})
 			return
 		}
 	}
@@ -191,25 +191,25 @@ func (r *run) commit(ctx context.Context, m *snapshot.Manifest, span order.Span,
 				reason += "; " + recoveryAdvice(ctx, r.t.cfg.Bucket, r.job)
 			}
 			if !wire.Transient(err) { // the record is invalid, or the chain is damaged
-				r.reply(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: reason})
+				r.postFromQueue(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: reason})
 				return
 			}
-			r.reply(core.Event{Kind: core.Lost, Number: m.Number})
+			r.postFromQueue(core.Event{Kind: core.Lost, Number: m.Number})
 		}
 		return
 	}
-	r.failures.set(stepSnapshot, nil)
+	r.failures.recordAttempt(stepSnapshot, nil)
 	r.setParent(m)
 	r.log.Info("snapshot is committed", "number", m.Number, "examples", m.Examples, "took", took.Round(time.Millisecond), "stood_still", stall.Round(time.Millisecond))
 	if f := r.t.cfg.Events.Committed; f != nil {
 		f(r.job, m.Number, m.Cut, m.Examples, took, stall)
 	}
-	r.offer.committed(m)
-	r.dead.committed(m)
+	r.offer.enqueueSnapshot(m)
+	r.dead.enqueueBadRows(m)
 	r.t.mu.Lock()
 	r.t.signal()
 	r.t.mu.Unlock()
-	r.reply(core.Event{Kind: core.Committed, Number: m.Number, Bad: m.Bad(), Read: m.Examples + m.Bad(), Reason: r.dead.tooMany(m), NoExamples: noExamples(&r.spec, m)})
+	r.postFromQueue(core.Event{Kind: core.Committed, Number: m.Number, Bad: m.Bad(), Read: m.Examples + m.Bad(), Reason: r.dead.tooMany(m), NoExamples: noExamples(&r.spec, m)})
 }
 
 // noExamples returns the reason for which a job fails if m is its last snapshot: it has trained on no row. Otherwise it returns "".

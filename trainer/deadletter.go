@@ -41,8 +41,8 @@ func newDeadLetters(r *run) *deadLetters {
 	return &deadLetters{r: r, log: r.log, kick: make(chan struct{}, 1)}
 }
 
-// committed queues the bad rows of a committed manifest.
-func (d *deadLetters) committed(m *snapshot.Manifest) {
+// enqueueBadRows queues the bad rows of a committed manifest.
+func (d *deadLetters) enqueueBadRows(m *snapshot.Manifest) {
 	d.mu.Lock()
 	d.todo = m
 	d.mu.Unlock()
@@ -57,15 +57,15 @@ func (d *deadLetters) finish() {
 	wake(d.kick)
 }
 
-// below returns the cut before which all bad rows are in the dead-letter topic. It may be nil.
-func (d *deadLetters) below() tidemill.Cut {
+// appendedCut returns the cut before which all bad rows are in the dead-letter topic. It may be nil.
+func (d *deadLetters) appendedCut() tidemill.Cut {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.settled.Clone()
 }
 
-// waiting returns the number of rows that still have to be appended, and the last error if appending fails.
-func (d *deadLetters) waiting() (rows int, trouble string) {
+// pendingRows returns the number of rows that still have to be appended, and the last error if appending fails.
+func (d *deadLetters) pendingRows() (rows int, trouble string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.todo != nil {
@@ -78,8 +78,8 @@ func (d *deadLetters) waiting() (rows int, trouble string) {
 	return rows, d.trouble
 }
 
-// needs lowers each offset of the given cut to the partition's first bad row that is not in the dead-letter topic yet.
-func (d *deadLetters) needs(cut tidemill.Cut) {
+// lowerCutToPending lowers each offset of the given cut to the partition's first bad row that is not in the dead-letter topic yet.
+func (d *deadLetters) lowerCutToPending(cut tidemill.Cut) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.todo == nil {
@@ -115,7 +115,7 @@ func (d *deadLetters) run(ctx context.Context) {
 		}
 		d.mu.Lock()
 		if err == nil {
-			d.settled, d.trouble = d.reached(m), ""
+			d.settled, d.trouble = d.appendedCutAfter(m), ""
 			if d.todo == m {
 				d.todo = nil
 			}
@@ -127,7 +127,7 @@ func (d *deadLetters) run(ctx context.Context) {
 			wait.Reset()
 			continue
 		}
-		d.log.Warn("cannot append bad rows to the dead-letter topic yet", "topic", deadletter.Topic(d.r.job), "err", err)
+		d.log.Warn("cannot append bad rows to the dead-letter topic yet", "topic", deadletter.TopicName(d.r.job), "err", err)
 		if final && errors.Is(err, tidemill.ErrInvalid) {
 			return // a retry cannot succeed, and the manifest still lists the rows
 		}
@@ -135,9 +135,9 @@ func (d *deadLetters) run(ctx context.Context) {
 	}
 }
 
-// reached returns the cut before which all bad rows are in the dead-letter topic once m's rows have been appended. The
+// appendedCutAfter returns the cut before which all bad rows are in the dead-letter topic once m's rows have been appended. The
 // caller holds mu.
-func (d *deadLetters) reached(m *snapshot.Manifest) tidemill.Cut {
+func (d *deadLetters) appendedCutAfter(m *snapshot.Manifest) tidemill.Cut {
 	cut := m.Cut.Clone()
 	if len(m.BadRows) < maxDead {
 		return cut
@@ -181,7 +181,7 @@ func (d *deadLetters) append(ctx context.Context, m *snapshot.Manifest) error {
 		if n < 0 {
 			n = len(rest)
 		}
-		k, err := d.partition(ctx, t, p, rest[:n], m.Created)
+		k, err := d.appendPartition(ctx, t, p, rest[:n], m.Created)
 		added += k
 		if err != nil {
 			return err
@@ -189,7 +189,7 @@ func (d *deadLetters) append(ctx context.Context, m *snapshot.Manifest) error {
 		rest = rest[n:]
 	}
 	if added > 0 {
-		d.log.Info("appended bad rows to the dead-letter topic", "topic", deadletter.Topic(d.r.job), "rows", added)
+		d.log.Info("appended bad rows to the dead-letter topic", "topic", deadletter.TopicName(d.r.job), "rows", added)
 		if f := d.r.t.cfg.Events.DeadLettered; f != nil {
 			f(d.r.job, added)
 		}
@@ -197,8 +197,8 @@ func (d *deadLetters) append(ctx context.Context, m *snapshot.Manifest) error {
 	return nil
 }
 
-// partition appends the bad rows of one of the job's partitions, and returns how many were new.
-func (d *deadLetters) partition(ctx context.Context, t *deadletter.Box, p int, bad []snapshot.BadRow, at time.Time) (added int, err error) {
+// appendPartition appends the bad rows of one of the job's partitions, and returns how many were new.
+func (d *deadLetters) appendPartition(ctx context.Context, t *deadletter.Writer, p int, bad []snapshot.BadRow, at time.Time) (added int, err error) {
 	prefix := fmt.Sprintf("%s/%d", d.r.line, p)
 	key, err := t.LastKey(ctx, prefix)
 	if err != nil {
@@ -220,7 +220,7 @@ func (d *deadLetters) partition(ctx context.Context, t *deadletter.Box, p int, b
 		return 0, err
 	}
 	defer log.Close()
-	out := t.Bundle(prefix, after)
+	out := t.NewBatcher(prefix, after)
 	defer out.Drop()
 	for _, b := range bad {
 		rec, raw, err := log.Row(ctx, b.Offset)
@@ -246,8 +246,8 @@ func (d *deadLetters) partition(ctx context.Context, t *deadletter.Box, p int, b
 }
 
 // open opens the dead-letter topic, and creates it if necessary.
-func (d *deadLetters) open(ctx context.Context) (*deadletter.Box, error) {
-	return deadletter.Open(ctx, d.r.t.cfg.Source, deadletter.Topic(d.r.job), d.r.schema)
+func (d *deadLetters) open(ctx context.Context) (*deadletter.Writer, error) {
+	return deadletter.Open(ctx, d.r.t.cfg.Source, deadletter.TopicName(d.r.job), d.r.schema)
 }
 
 // tooMany returns the message for a job that pauses because m counts too many bad rows.
@@ -270,9 +270,9 @@ func (d *deadLetters) tooMany(m *snapshot.Manifest) string {
 		newest = append(newest, fmt.Sprintf("offset %d of partition %d (%s)", b.Offset, b.Partition, b.Reason))
 	}
 	if progress.Diverged(m.BadCounts) { // the model has diverged, and the rows are not at fault
-		return fmt.Sprintf("%s. The rows are in topic %s", progress.Ailing(&d.r.spec, progress.Report{}, m.BadCounts), deadletter.Topic(d.r.job))
+		return fmt.Sprintf("%s. The rows are in topic %s", progress.ModelWarning(&d.r.spec, progress.Report{}, m.BadCounts), deadletter.TopicName(d.r.job))
 	}
 	return fmt.Sprintf("%d rows were put aside as bad (%s), more than train.max_bad_rows: %s allows; the newest: %s. They are in topic %s. Accept them with `tidemill job %s resume`, "+
 		"raise the limit with `resume --max-bad-rows N`, or fix the cause and train them with `replay-dead`",
-		m.Bad(), strings.Join(causes, ", "), budget, strings.Join(newest, "; "), deadletter.Topic(d.r.job), d.r.job)
+		m.Bad(), strings.Join(causes, ", "), budget, strings.Join(newest, "; "), deadletter.TopicName(d.r.job), d.r.job)
 }

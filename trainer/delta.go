@@ -128,7 +128,7 @@ func (r *run) takeDelta(ctx context.Context, e core.Effect) {
 	members := r.asg.Members
 	r.t.mu.Unlock()
 	go func() {
-		d, began, err := r.changes(ctx, &a, members, &e)
+		d, began, err := r.fetchDelta(ctx, &a, members, &e)
 		over := core.Event{Kind: core.DeltaTaken, Number: e.Number}
 		if err != nil {
 			over.Kind = core.DeltaMissed
@@ -146,9 +146,9 @@ func (r *run) takeDelta(ctx context.Context, e core.Effect) {
 	}()
 }
 
-// changes fetches each server's changes and joins them into one delta. It also returns the time at which the last
+// fetchDelta fetches each server's changes and joins them into one delta. It also returns the time at which the last
 // server captured its state.
-func (r *run) changes(ctx context.Context, a *tidemill.Assignment, members map[string]tidemill.Member, e *core.Effect) (*delta.Delta, time.Time, error) {
+func (r *run) fetchDelta(ctx context.Context, a *tidemill.Assignment, members map[string]tidemill.Member, e *core.Effect) (*delta.Delta, time.Time, error) {
 	ctx, cancel := context.WithTimeout(ctx, deltaLimit)
 	defer cancel()
 	parts, captured := make([]*delta.Delta, len(e.PS)), make(chan time.Time, len(e.PS))

@@ -125,7 +125,7 @@ type ReplayStatus struct {
 type (
 	Happening    = jobrecord.Event
 	UploadStatus = upload.Status
-	Uploader     = upload.Caller
+	Uploader     = upload.CommandSender
 	Lag          = wire.Lag
 	Notice       = wire.Notice
 	Session      = wire.Session
@@ -226,7 +226,7 @@ func Reads(verb string) bool { return jobs.Reads(verb) }
 //
 // Deprecated: The cluster records its events itself.
 func Note(ctx context.Context, b *blob.Bucket, job, kind, what string) error {
-	return jobrecord.Note(ctx, b, job, kind, what)
+	return jobrecord.AppendEvent(ctx, b, job, kind, what)
 }
 
 // NewClient returns a worker's client of a trainer.
@@ -249,6 +249,6 @@ func Register(r grpc.ServiceRegistrar, c wire.Coordinator, cmd link.Commander) {
 // UploadGraph sends a graph file in parts and returns its SHA-256.
 //
 // Deprecated: Use Client.Upload of package jobs/api.
-func UploadGraph(ctx context.Context, do upload.Caller, data []byte, file string) (graph string, err error) {
+func UploadGraph(ctx context.Context, do upload.CommandSender, data []byte, file string) (graph string, err error) {
 	return upload.Send(ctx, do, data, file)
 }

@@ -15,8 +15,8 @@ import (
 // failsAfter is how long a step must have been failing before a job's status shows it.
 const failsAfter = 3 * time.Second
 
-// failures holds the steps of a job that are failing. It is safe for concurrent use.
-type failures struct {
+// failingSteps holds the steps of a job that are failing. It is safe for concurrent use.
+type failingSteps struct {
 	mu  sync.Mutex
 	all map[string]failure // by the step's description
 }
@@ -26,8 +26,8 @@ type failure struct {
 	err   error // the last error
 }
 
-// set records the outcome of an attempt at a step.
-func (f *failures) set(step string, err error) {
+// recordAttempt records the outcome of an attempt at a step.
+func (f *failingSteps) recordAttempt(step string, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err == nil || errors.Is(err, context.Canceled) {
@@ -40,8 +40,8 @@ func (f *failures) set(step string, err error) {
 	f.all[step] = failure{cmp.Or(f.all[step].since, time.Now()), err}
 }
 
-// lasting describes the steps that have been failing for failsAfter.
-func (f *failures) lasting(now time.Time) (out []string) {
+// describePersistent describes the steps that have been failing for failsAfter.
+func (f *failingSteps) describePersistent(now time.Time) (out []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for step, e := range f.all {
@@ -55,10 +55,10 @@ func (f *failures) lasting(now time.Time) (out []string) {
 
 // retry is retry.Do for a step of the job. The job's status shows the step while it fails.
 func (r *run) retry(ctx context.Context, step string, f func() error) error {
-	defer r.failures.set(step, nil)
+	defer r.failures.recordAttempt(step, nil)
 	return retry.Do(ctx, r.log, step, func() error {
 		err := f()
-		r.failures.set(step, err)
+		r.failures.recordAttempt(step, err)
 		return err
 	})
 }

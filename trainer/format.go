@@ -9,17 +9,17 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// mark sets the field Program of a job record that is about to be written. That field determines whether workers round
+// setRecordProgram sets the field Program of a job record that is about to be written. That field determines whether workers round
 // windowed sums.
-func (r *run) mark(a *tidemill.Assignment) {
+func (r *run) setRecordProgram(a *tidemill.Assignment) {
 	if r.program < jobrecord.Program && r.t.members.ignoreWholeSums(a.Partitions) {
 		r.program = jobrecord.Program
 	}
 	a.Program = max(r.program, jobrecord.FirstProgram)
 }
 
-// format returns the Format that the job's manifests are encoded with.
-func (r *run) format() int {
+// manifestFormat returns the Format that the job's manifests are encoded with.
+func (r *run) manifestFormat() int {
 	if jobrecord.WholeSums(&tidemill.Assignment{Spec: r.spec, Program: r.program}) {
 		return snapshot.WholeSumsFormat
 	}

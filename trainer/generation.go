@@ -50,8 +50,8 @@ func (r *run) logChanges(ctx context.Context, was, now *tidemill.Assignment, why
 	}
 }
 
-// causeOf describes why an event makes the job rewind. owners are the owners of its shards before the event.
-func causeOf(ev *core.Event, owners []tidemill.Owner) string {
+// rewindCause describes why an event makes the job rewind. owners are the owners of its shards before the event.
+func rewindCause(ev *core.Event, owners []tidemill.Owner) string {
 	switch ev.Kind {
 	case core.Lead:
 		return "a trainer started leading the job"

@@ -19,9 +19,9 @@ const settleLimit = time.Second
 // owner until the members change.
 const copyLimit = 15 * time.Second
 
-// adopt asks a parameter server to copy a shard or, while training is paused, to fetch the shard's last changes. It
+// requestShardCopy asks a parameter server to copy a shard or, while training is paused, to fetch the shard's last changes. It
 // posts the result to the core.
-func (r *run) adopt(ctx context.Context, e core.Effect, a tidemill.Assignment) {
+func (r *run) requestShardCopy(ctx context.Context, e core.Effect, a tidemill.Assignment) {
 	req := &wire.AdoptRequest{
 		Job: r.job, Generation: a.Generation, Routes: a.Routes(), Shard: e.Shard,
 		Rest: e.Kind == core.SettleShard, Round: e.Round, Cut: e.Cut,

@@ -46,8 +46,8 @@ func lagOf(marks []endSample, cut tidemill.Cut) []wire.Lag {
 	return out
 }
 
-// lag periodically measures how far the job is behind its logs, until ctx ends.
-func (r *run) lag(ctx context.Context) {
+// monitorLag periodically measures how far the job is behind its logs, until ctx ends.
+func (r *run) monitorLag(ctx context.Context) {
 	publish := func(all []wire.Lag) {
 		r.t.mu.Lock()
 		r.behind = all
@@ -83,7 +83,7 @@ func (r *run) lag(ctx context.Context) {
 			publish(make([]wire.Lag, parts))
 			continue
 		}
-		cut, trains := r.trained(ctx, &a)
+		cut, trains := r.trainedCut(ctx, &a)
 		info := r.topicInfo
 		if !trains && time.Since(began) < lagEvery { // the job's server is starting
 			continue
@@ -94,7 +94,7 @@ func (r *run) lag(ctx context.Context) {
 				return source.InfoOf(ctx, r.t.cfg.Source, &a, name)
 			}
 		}
-		rows := source.Behind(ctx, &a, cut, info)
+		rows := source.TrainingBacklog(ctx, &a, cut, info)
 		if len(rows) == 0 {
 			if ctx.Err() == nil {
 				publish(nil) // the lag is unknown
@@ -106,7 +106,7 @@ func (r *run) lag(ctx context.Context) {
 			ends[p] += rows[p]
 		}
 		if marks = append(marks, endSample{time.Now(), ends}); len(marks) > lagMarks {
-			marks = thinned(marks)
+			marks = thinOlderSamples(marks)
 		}
 		lags := lagOf(marks, cut)
 		if trains && !slices.ContainsFunc(lags, func(l wire.Lag) bool { return l.Rows > 0 }) {
@@ -116,10 +116,10 @@ func (r *run) lag(ctx context.Context) {
 	}
 }
 
-// trained returns the offsets up to which the job is trained, and whether it can train further. If its parameter server
+// trainedCut returns the offsets up to which the job is trained, and whether it can train further. If its parameter server
 // does not answer, these are the offsets of the last snapshot.
-func (r *run) trained(ctx context.Context, a *tidemill.Assignment) (cut tidemill.Cut, trains bool) {
-	st, err := r.counts(ctx, a)
+func (r *run) trainedCut(ctx context.Context, a *tidemill.Assignment) (cut tidemill.Cut, trains bool) {
+	st, err := r.homeShardCounts(ctx, a)
 	live, _ := r.t.Live(r.job)
 	if err == nil && st.Ready {
 		cut = live.Trained(a, &st)
@@ -135,8 +135,8 @@ func (r *run) trained(ctx context.Context, a *tidemill.Assignment) (cut tidemill
 	return a.Cut, false
 }
 
-// counts returns the counts of the server that holds the job's home shard.
-func (r *run) counts(ctx context.Context, a *tidemill.Assignment) (wire.Status, error) {
+// homeShardCounts returns the counts of the server that holds the job's home shard.
+func (r *run) homeShardCounts(ctx context.Context, a *tidemill.Assignment) (wire.Status, error) {
 	if len(a.Shards) == 0 {
 		return wire.Status{}, tidemill.ErrNotReady
 	}
@@ -161,9 +161,9 @@ func (r *run) topicInfo(ctx context.Context, name string) (source.Info, error) {
 	return source.InfoOf(ctx, r.t.cfg.Source, &a, name)
 }
 
-// thinned removes every second sample from the older half. Dropping the oldest instead would stop the age of a stalled
+// thinOlderSamples removes every second sample from the older half. Dropping the oldest instead would stop the age of a stalled
 // job's rows from growing.
-func thinned(marks []endSample) []endSample {
+func thinOlderSamples(marks []endSample) []endSample {
 	var out []endSample
 	for i, m := range marks {
 		if i%2 == 0 || i >= len(marks)/2 {

@@ -28,7 +28,7 @@ type members struct {
 	rules map[string]int          // the newest edition of the learning rules that each member supports, by ID; guarded by mu
 	// each member's newest lease, by ID; changes of its memory figures do not count as member changes; guarded by mu
 	leases map[string]wire.Lease
-	pools  map[need]*pool // cache of the computed pools, cleared when the member list changes; guarded by mu
+	pools  map[requirements]*pool // cache of the computed pools, cleared when the member list changes; guarded by mu
 }
 
 // clear removes all members.
@@ -38,9 +38,9 @@ func (m *members) clear() {
 	m.all, m.rules, m.leases, m.pools = map[string]wire.Session{}, nil, nil, nil
 }
 
-// set applies a change of a member's lease, and reports whether the member list has changed. Most changes are only
+// applyLeaseChange applies a change of a member's lease, and reports whether the member list has changed. Most changes are only
 // renewals.
-func (m *members) set(e lease.Entry) bool {
+func (m *members) applyLeaseChange(e lease.Entry) bool {
 	id := strings.TrimPrefix(e.Key, wire.MemberPrefix)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -73,7 +73,7 @@ func (m *members) set(e lease.Entry) bool {
 	if m.rules == nil {
 		m.rules, m.leases = map[string]int{}, map[string]wire.Lease{}
 	}
-	m.all[id], m.rules[id], m.leases[id], m.pools = s, l.Knows(), l, nil
+	m.all[id], m.rules[id], m.leases[id], m.pools = s, l.NewestEdition(), l, nil
 	return true
 }
 
@@ -121,7 +121,7 @@ type pool struct {
 }
 
 // pool returns the members that can work for leader on a job with need n. The result is the same pointer until the members change.
-func (m *members) pool(leader string, n need) *pool {
+func (m *members) pool(leader string, n requirements) *pool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if p := m.pools[n]; p != nil {
@@ -134,7 +134,7 @@ func (m *members) pool(leader string, n need) *pool {
 			p.leaving[id] = true
 			continue
 		}
-		if !edition.Knows(m.rules[id], n.rules) { // an older release would silently compute different results
+		if !edition.CanRun(m.rules[id], n.rules) { // an older release would silently compute different results
 			continue
 		}
 		if slices.Contains(s.Roles, "worker") {
@@ -146,16 +146,16 @@ func (m *members) pool(leader string, n need) *pool {
 	}
 	slices.Sort(p.ps)
 	p.ps, p.profiles = capableMembers(n, p.workers, p.ps, p.profiles)
-	p.workers, p.ps, p.links = core.Within(leader, p.workers, p.ps, m.unreached())
+	p.workers, p.ps, p.links = core.Within(leader, p.workers, p.ps, m.unreachablePeers())
 	if m.pools == nil {
-		m.pools = map[need]*pool{}
+		m.pools = map[requirements]*pool{}
 	}
 	m.pools[n] = p
 	return p
 }
 
-// unreached returns, for each member, the live members that it reports as unreachable. The caller holds mu.
-func (m *members) unreached() core.Unreached {
+// unreachablePeers returns, for each member, the live members that it reports as unreachable. The caller holds mu.
+func (m *members) unreachablePeers() core.Unreached {
 	var u core.Unreached
 	for id, s := range m.all {
 		for _, to := range s.Unreached {
@@ -170,9 +170,9 @@ func (m *members) unreached() core.Unreached {
 	return u
 }
 
-// successor returns a trainer that should replace leader, and a description of the services that leader cannot reach.
+// betterLeader returns a trainer that should replace leader, and a description of the services that leader cannot reach.
 // It returns "" if leader should stay.
-func (m *members) successor(leader string) (other, lacks string) {
+func (m *members) betterLeader(leader string) (other, lacks string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if lacks = m.cutOff(leader); lacks == "" {
@@ -224,13 +224,13 @@ func (m *members) servers() map[string]string {
 	return out
 }
 
-// blocked returns the given pairs of members that cannot reach each other, with their addresses added.
-func (m *members) blocked(links []core.Link) []wire.Blocked {
+// blockedConnections returns the given pairs of members that cannot reach each other, with their addresses added.
+func (m *members) blockedConnections(links []core.Link) []wire.BlockedConnection {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var out []wire.Blocked
+	var out []wire.BlockedConnection
 	for _, l := range links {
-		out = append(out, wire.Blocked{From: l.From, To: l.To, FromAddr: m.all[l.From].Addr, ToAddr: m.all[l.To].Addr})
+		out = append(out, wire.BlockedConnection{From: l.From, To: l.To, FromAddr: m.all[l.From].Addr, ToAddr: m.all[l.To].Addr})
 	}
 	return out
 }

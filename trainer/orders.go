@@ -59,7 +59,7 @@ func (t *Trainer) TakeUp(ctx context.Context, job string, revision uint64) {
 // Tell passes an operator's command to a job that this trainer runs. It returns once the command is queued, before it
 // takes effect.
 func (t *Trainer) Tell(ctx context.Context, job string, o wire.JobOrder) error {
-	r, err := t.find(ctx, job)
+	r, err := t.runForCommand(ctx, job)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (t *Trainer) Tell(ctx context.Context, job string, o wire.JobOrder) error {
 // call. If the job does not run here, f is called at once. After tidemill.ErrUnavailable, f may or may not have been
 // called.
 func (t *Trainer) Between(ctx context.Context, job string, f func(context.Context) error) error {
-	r, err := t.find(ctx, job)
+	r, err := t.runForCommand(ctx, job)
 	if err != nil {
 		return f(ctx)
 	}
@@ -127,10 +127,10 @@ func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 	links, load := r.links, r.load
 	live.Spent = slices.Collect(maps.Values(r.spent))
 	t.mu.Unlock()
-	live.Workers = len(t.members.pool(t.cfg.Member.ID, needOf(&r.spec)).workers)
+	live.Workers = len(t.members.pool(t.cfg.Member.ID, requirementsOf(&r.spec)).workers)
 	nodeLimits(&r.spec, live)
-	live.Blocked, live.Failures = t.members.blocked(links), r.failures.lasting(time.Now())
-	live.DeadWaiting, live.DeadTrouble = r.dead.waiting()
+	live.Blocked, live.Failures = t.members.blockedConnections(links), r.failures.describePersistent(time.Now())
+	live.DeadWaiting, live.DeadTrouble = r.dead.pendingRows()
 	if load != nil {
 		live.ShardsOf, live.Notices = load.generation, slices.Concat(live.Notices, load.notices)
 		for _, s := range load.shards {
@@ -153,9 +153,9 @@ func (t *Trainer) Wrote(job string, revision uint64) (a tidemill.Assignment, ok 
 	return a, false
 }
 
-// find returns the run of the job that an operator's command addresses. Unlike Trainer.run, it waits until a new leader
+// runForCommand returns the run of the job that an operator's command addresses. Unlike Trainer.run, it waits until a new leader
 // has taken over the existing jobs.
-func (t *Trainer) find(ctx context.Context, job string) (*run, error) {
+func (t *Trainer) runForCommand(ctx context.Context, job string) (*run, error) {
 	t.await(ctx, func() bool { return t.jobsLoaded && !t.leftoverUnknown[job] })
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("trainer: the new leader has not taken over job %q yet: %w: %w", job, tidemill.ErrUnavailable, err)

@@ -22,11 +22,11 @@ type memberView struct {
 // updateMembers sends the core the members that may own parts of the job, unless neither the members nor the job have
 // changed since the last call.
 func (r *run) updateMembers(ctx context.Context) {
-	now := memberView{pool: r.t.members.pool(r.t.cfg.Member.ID, needOf(&r.spec)), events: r.activity.count()}
+	now := memberView{pool: r.t.members.pool(r.t.cfg.Member.ID, requirementsOf(&r.spec)), events: r.activity.count()}
 	if now == r.lastView {
 		return
 	}
-	ev := r.members(now.pool)
+	ev := r.membersEvent(now.pool)
 	r.t.mu.Lock()
 	size := r.size
 	r.t.mu.Unlock()
@@ -36,7 +36,7 @@ func (r *run) updateMembers(ctx context.Context) {
 			r.log.Warn("the job waits", "for", now.shortage)
 			// Determine the cause of the rewind before the servers are removed from the event, so that it names only
 			// those that are really gone.
-			defer func(cause string) { r.cause = cause }(causeOf(ev, r.core.Assignment().Shards))
+			defer func(cause string) { r.cause = cause }(rewindCause(ev, r.core.Assignment().Shards))
 		}
 		ev.PS = nil
 	}
@@ -45,17 +45,17 @@ func (r *run) updateMembers(ctx context.Context) {
 	r.step(ctx, ev)
 }
 
-// members returns the Members event that lists the members of a pool that may own parts of the job.
-func (r *run) members(p *pool) *core.Event {
+// membersEvent returns the Members event that lists the members of a pool that may own parts of the job.
+func (r *run) membersEvent(p *pool) *core.Event {
 	ev := &core.Event{Kind: core.Members, Workers: p.workers, PS: p.ps, Profiles: p.profiles, Leaving: p.leaving}
 	// If the pool has more members than the job wants, current owners are preferred.
 	a := r.core.Assignment()
 	if n := r.spec.Train.PS; n > 0 && len(p.ps) > n {
-		ev.PS = chosen(r.job, slices.Clone(p.ps), n, a.Shards)
+		ev.PS = chooseNames(r.job, slices.Clone(p.ps), n, a.Shards)
 	}
 	if n := r.spec.Train.Parallelism; n > 0 && len(p.workers) > n {
 		ev.Workers = make(map[string]int, n)
-		for _, w := range chosen(r.job, slices.Sorted(maps.Keys(p.workers)), n, a.Partitions) {
+		for _, w := range chooseNames(r.job, slices.Sorted(maps.Keys(p.workers)), n, a.Partitions) {
 			ev.Workers[w] = p.workers[w]
 		}
 	}
@@ -84,8 +84,8 @@ func denseByShard(tensors []snapshot.TensorLayout, v int) []int {
 	return dense
 }
 
-// chosen returns n of the sorted names. It prefers current owners, and breaks ties by core.Lot.
-func chosen(job string, names []string, n int, owners []tidemill.Owner) []string {
+// chooseNames returns n of the sorted names. It prefers current owners, and breaks ties by core.Lot.
+func chooseNames(job string, names []string, n int, owners []tidemill.Owner) []string {
 	owns := func(name string) bool {
 		return slices.ContainsFunc(owners, func(o tidemill.Owner) bool { return o.Member == name })
 	}

@@ -10,16 +10,16 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// activity counts the events of a job, so that its pollers run often while it is busy and rarely otherwise. A node may
+// activityCounter counts the events of a job, so that its pollers run often while it is busy and rarely otherwise. A node may
 // have very many jobs that wait for rows.
-type activity struct {
+type activityCounter struct {
 	mu   sync.Mutex
 	n    int64         // number of events so far; guarded by mu
 	next chan struct{} // closed at the next event; nil if no goroutine waits; guarded by mu
 }
 
-// note counts one event.
-func (s *activity) note() {
+// increment counts one event.
+func (s *activityCounter) increment() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.n++
@@ -30,7 +30,7 @@ func (s *activity) note() {
 }
 
 // count returns the number of events so far.
-func (s *activity) count() int64 {
+func (s *activityCounter) count() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.n
@@ -38,7 +38,7 @@ func (s *activity) count() int64 {
 
 // pause sleeps for at least the busy interval. If the job's event count still equals the argument seen, it sleeps on
 // until the next event, but no longer than the idle interval in total. It returns early if ctx ends.
-func (s *activity) pause(ctx context.Context, seen int64, busy, idle time.Duration) {
+func (s *activityCounter) pause(ctx context.Context, seen int64, busy, idle time.Duration) {
 	timer := time.NewTimer(busy)
 	defer timer.Stop()
 	select {

@@ -21,13 +21,13 @@ import (
 // activity.pause returns at the next event, and after the idle interval if there is none.
 func TestPauseEndsAtActivity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s activity
+		var s activityCounter
 		rested := func(seen int64, active time.Duration) time.Duration {
 			began := time.Now()
 			if active > 0 {
 				go func() {
 					retry.Sleep(t.Context(), active)
-					s.note()
+					s.increment()
 				}()
 			}
 			s.pause(t.Context(), seen, time.Second, time.Minute)
@@ -107,7 +107,7 @@ func TestNewPartitionsDoNotWaitForTheIdlePoll(t *testing.T) {
 		r.infoCache.at = time.Now() // as if another poller had just fetched the description
 		r.infoCache.turn <- struct{}{}
 		must(t, topic.Grow(t.Context(), 2))
-		r.activity.note()
+		r.activity.increment()
 		retry.Sleep(t.Context(), 3*time.Second)
 		stop()
 		if !bytes.Contains(log.Bytes(), []byte("partitions were added")) {

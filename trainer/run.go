@@ -36,12 +36,12 @@ type run struct {
 	schema    *arrow.Schema               // the topic's schema when the job was submitted
 	model     atomic.Pointer[model.Model] // the compiled spec; the queue's goroutine replaces it before a rewind that adds classes
 	chain     *snapshot.Chain
-	left      leftover // remaining work, if the job had ended before the run started
+	left      unfinishedWork // remaining work, if the job had ended before the run started
 	dead      *deadLetters
-	offer     *offerer
-	cleaner   *cleaner
-	activity  activity
-	failures  failures
+	offer     *versionMaker
+	cleaner   *garbageCollector
+	activity  activityCounter
+	failures  failingSteps
 	infoCache *infoCache
 
 	// Channels through which other goroutines reach the run's main goroutine.
@@ -70,7 +70,7 @@ type run struct {
 	cause       string              // the cause of the last rewind
 	began       map[int64]time.Time // when each snapshot was requested, by snapshot number
 	stall       map[int64]time.Duration
-	written     map[int64]map[string]wire.Written
+	written     map[int64]map[string]wire.WrittenSnapshotPart
 	notLearning bool         // the last snapshot showed that the model is not learning
 	damaged     []core.Event // reports of damage that wait for recovery advice
 	resting     bool         // the channel run.rested has been closed
@@ -100,10 +100,10 @@ type run struct {
 
 	// These fields answer status queries, and are guarded by the trainer's mu.
 
-	spent       map[int]wire.Spent  // from the last report of each partition or lane
-	asg         tidemill.Assignment // the job's record as last written
-	asgRevision uint64              // revision of the job's record as last written; 0 if this run has written no record
-	load        *sample             // the last sample of the shards' load; nil before the first
+	spent       map[int]wire.WorkerTimes // from the last report of each partition or lane
+	asg         tidemill.Assignment      // the job's record as last written
+	asgRevision uint64                   // revision of the job's record as last written; 0 if this run has written no record
+	load        *loadSample              // the last sample of the shards' load; nil before the first
 	behind      []wire.Lag
 	// converts a parameter server's cut to partition offsets, as of the last grant of generation offsetsOf (see
 	// core.Core.Offsets); nil if the job reads its partitions directly instead of merging them
@@ -124,7 +124,7 @@ func newRun(t *Trainer, a tidemill.Assignment, rev uint64) *run {
 		inbox: make(chan *core.Event, 1024), membersChanged: make(chan struct{}, 1), replies: make(chan *core.Event, 4*queueLen), stores: make(chan func(context.Context), queueLen),
 		done: make(chan struct{}), advice: make(chan string, 1), deltas: make(chan deltaResult, 1), rested: make(chan struct{}),
 		ordered: make(chan *core.Event), stopSequencer: func() {}, rewound: make(chan struct{}, 1),
-		began: map[int64]time.Time{}, stall: map[int64]time.Duration{}, written: map[int64]map[string]wire.Written{},
+		began: map[int64]time.Time{}, stall: map[int64]time.Duration{}, written: map[int64]map[string]wire.WrittenSnapshotPart{},
 	}
 	r.wrote.Store(rev)
 	r.dead, r.infoCache = newDeadLetters(r), newInfoCache()
@@ -136,8 +136,8 @@ const queueLen = 64
 // leftAlone is the Reason of the event that ends a run because this release does not support its job.
 const leftAlone = "left alone"
 
-// reply sends the run an event from the queue's goroutine.
-func (r *run) reply(ev core.Event) {
+// postFromQueue sends the run an event from the queue's goroutine.
+func (r *run) postFromQueue(ev core.Event) {
 	select {
 	case r.replies <- &ev:
 	case <-r.done:
@@ -178,7 +178,7 @@ func (r *run) main(ctx context.Context) {
 	}
 	over := tidemill.JobOver(r.asg.State)
 	offered, lettered, collected := make(chan struct{}), make(chan struct{}), make(chan struct{})
-	all.Go(func() { r.queued(ctx) })
+	all.Go(func() { r.runStoreQueue(ctx) })
 	all.Go(func() {
 		defer close(collected)
 		r.cleaner.run(ctx)
@@ -194,10 +194,10 @@ func (r *run) main(ctx context.Context) {
 		r.dead.run(ctx)
 	})
 	if !over {
-		for _, watch := range []func(context.Context){r.notice, r.watchTopic, r.measure, r.lag, r.followDeltas, r.replayClasses} {
+		for _, watch := range []func(context.Context){r.monitorNewRows, r.watchTopic, r.monitorShardLoad, r.monitorLag, r.followDeltas, r.replayClasses} {
 			all.Go(func() { watch(ctx) })
 		}
-		if !r.lead(ctx) {
+		if !r.runEventLoop(ctx) {
 			return
 		}
 	}
@@ -210,10 +210,10 @@ func (r *run) prepare(ctx context.Context) bool {
 	var err error
 	r.schema, err = model.DecodeSchema(r.asg.Schema)
 	if err == nil {
-		err = r.use(ctx, &r.spec)
+		err = r.setNextSpec(ctx, &r.spec)
 	}
 	if err == nil {
-		r.chain, err = snapshot.Snapshots(r.t.cfg.Bucket, r.job)
+		r.chain, err = snapshot.ManifestChain(r.t.cfg.Bucket, r.job)
 	}
 	if err == nil {
 		r.cleaner, err = newCleaner(r)
@@ -223,7 +223,7 @@ func (r *run) prepare(ctx context.Context) bool {
 	case errors.Is(err, tidemill.ErrInvalid): // the spec compiled when it was submitted, so a newer release must have accepted it
 		r.unsupported = true
 		r.t.leaveAlone(r.job, err)
-		r.forget()
+		r.unregister()
 	case err != nil:
 		r.log.Error("the job cannot be run", "err", err)
 		r.fail(ctx, err)
@@ -233,8 +233,8 @@ func (r *run) prepare(ctx context.Context) bool {
 	return err == nil
 }
 
-// queued runs the queued operations on the store and the job's record, in order, until ctx ends.
-func (r *run) queued(ctx context.Context) {
+// runStoreQueue runs the queued operations on the store and the job's record, in order, until ctx ends.
+func (r *run) runStoreQueue(ctx context.Context) {
 	for {
 		select {
 		case f := <-r.stores:
@@ -245,11 +245,11 @@ func (r *run) queued(ctx context.Context) {
 	}
 }
 
-// lead feeds events to the core until the job is over. It returns false if this trainer no longer leads the job.
-func (r *run) lead(ctx context.Context) bool {
+// runEventLoop feeds events to the core until the job is over. It returns false if this trainer no longer leads the job.
+func (r *run) runEventLoop(ctx context.Context) bool {
 	t := &r.spec.Train
 	r.core = core.New(core.Config{
-		Job: r.job, Staleness: t.Staleness, Batch: int64(t.Batch), Window: wire.Window(t.Batch), Every: t.Snapshot.Rows, Proofs: proofs(&r.asg),
+		Job: r.job, Staleness: t.Staleness, Batch: int64(t.Batch), Window: wire.GrantWindowRows(t.Batch), Every: t.Snapshot.Rows, Proofs: evaluationCutPositions(&r.asg),
 		Partitions: len(r.asg.Cut), Shards: r.spec.Shards, End: t.End, MaxBadRows: t.MaxBadRows,
 		Rows:        t.End.Rows() - tidemill.Cut(r.spec.Stream.Offsets).Rows(),
 		CutBacklogs: cutsBacklogs(&r.asg), Existing: slices.Max(append([]int64{0}, r.asg.Proofs...)),
@@ -267,10 +267,10 @@ func (r *run) lead(ctx context.Context) bool {
 		defer tick.Stop()
 		due = tick.C
 	}
-	var stall stall
+	var stall stallDetector
 	stallChecks := time.NewTicker(stallEvery)
 	defer stallChecks.Stop()
-	defer r.stalled("")
+	defer r.reportStall("")
 	for {
 		var ordered <-chan *core.Event
 		if r.core.WantsOrder() {
@@ -282,14 +282,14 @@ func (r *run) lead(ctx context.Context) bool {
 		case ev := <-ordered:
 			r.step(ctx, ev)
 		case ev := <-r.inbox:
-			if r.damage(ctx, ev) {
+			if r.deferDamageReport(ctx, ev) {
 				continue
 			}
 			r.step(ctx, ev)
 		case <-r.membersChanged:
 			r.updateMembers(ctx)
 		case advice := <-r.advice:
-			r.advise(ctx, advice)
+			r.sendDamageReports(ctx, advice)
 		case ev := <-r.replies:
 			r.unsupported = r.unsupported || ev.Reason == leftAlone
 			if ev.Kind == core.Recovered { // the size of the state to restore is known only now
@@ -305,10 +305,10 @@ func (r *run) lead(ctx context.Context) bool {
 			if r.lastView.shortage != "" { // memory may have become free
 				r.updateMembers(ctx)
 			}
-			r.stalled(stall.update(r.core.Awaits(), now))
+			r.reportStall(stall.update(r.core.Awaits(), now))
 		}
 		if r.core.Rested() {
-			r.rest()
+			r.wakeShutdownWaiters()
 		}
 		switch {
 		case r.core.Deposed():
@@ -326,8 +326,8 @@ func (r *run) lead(ctx context.Context) bool {
 	}
 }
 
-// rest wakes the callers of Trainer.Rest, which wait until the job has taken its last snapshot and grants no more work.
-func (r *run) rest() {
+// wakeShutdownWaiters wakes the callers of Trainer.Rest, which wait until the job has taken its last snapshot and grants no more work.
+func (r *run) wakeShutdownWaiters() {
 	if !r.resting {
 		r.resting = true
 		close(r.rested)
@@ -338,12 +338,12 @@ func (r *run) rest() {
 // garbage is collected. The boolean argument is true if the job had already ended when the run began.
 func (r *run) finish(ctx context.Context, was bool, offered, lettered, collected <-chan struct{}) {
 	if r.left.dead != nil {
-		r.dead.committed(r.left.dead)
+		r.dead.enqueueBadRows(r.left.dead)
 	}
 	if r.left.judge != nil {
-		r.offer.committed(r.left.judge)
+		r.offer.enqueueSnapshot(r.left.judge)
 	}
-	r.rest()
+	r.wakeShutdownWaiters()
 	r.offer.finish()
 	r.dead.finish()
 	r.drainUntil(offered)
@@ -352,15 +352,15 @@ func (r *run) finish(ctx context.Context, was bool, offered, lettered, collected
 		judged := make(chan struct{})
 		go func() {
 			defer close(judged)
-			r.judged(ctx)
+			r.awaitDecisions(ctx)
 		}()
 		r.drainUntil(judged)
 	}
 	r.drainUntil(lettered)
 	r.drainUntil(collected)
 	if ctx.Err() == nil {
-		r.release(ctx)
-		r.forget()
+		r.releaseRetention(ctx)
+		r.unregister()
 	}
 }
 
@@ -378,25 +378,25 @@ func (r *run) fail(ctx context.Context, cause error) {
 			return err
 		})
 	}
-	r.forget()
+	r.unregister()
 }
 
-// judged waits until every version of the job has its decision, or ctx ends.
-func (r *run) judged(ctx context.Context) {
+// awaitDecisions waits until every version of the job has its decision, or ctx ends.
+func (r *run) awaitDecisions(ctx context.Context) {
 	for wait := (retry.Backoff{First: 5 * time.Millisecond, Most: time.Second / 2}); ctx.Err() == nil; wait.Wait(ctx) {
-		open, err := undecided(ctx, r.t.cfg.Bucket, r.spec.Model, r.line)
+		open, err := findUndecidedVersion(ctx, r.t.cfg.Bucket, r.spec.Model, r.line)
 		if err == nil && open == 0 {
 			return
 		}
 		if err != nil && ctx.Err() == nil {
 			r.log.Warn("cannot read the decisions on the job's last versions", "err", err)
 		}
-		r.t.offered(r.spec.Model)
+		r.t.notifyJudge(r.spec.Model)
 	}
 }
 
-// forget removes the run from the trainer once it has no work left.
-func (r *run) forget() {
+// unregister removes the run from the trainer once it has no work left.
+func (r *run) unregister() {
 	r.t.mu.Lock()
 	if r.t.runs[r.job] == r {
 		delete(r.t.runs, r.job)

@@ -53,9 +53,9 @@ func (r *run) startSequencer(ctx context.Context, e *core.Effect) {
 	s.cache, r.sequenced = cache, cache
 	cache.Drop(s.at)
 	m := r.model.Load()
-	r.ownColumns = rows.Columns{Unread: m.Unread()}
+	r.ownColumns = rows.Columns{Unread: m.UnreadColumns()}
 	if m.Memory != nil {
-		r.earlierColumns.Only = m.Memory.Sources()
+		r.earlierColumns.Only = m.Memory.SourceColumns()
 	}
 	r.sequencers.Go(func() {
 		defer remove()
@@ -64,25 +64,25 @@ func (r *run) startSequencer(ctx context.Context, e *core.Effect) {
 	})
 }
 
-// packer returns the function that reads the rows of a grant from the sequencer's cache, or nil if the grant is not
-// for a lane. The goroutine of main calls packer, and any goroutine may call the result.
-func (r *run) packer(e *core.Effect, lanes int) func(yield func(wire.Parcel) bool) {
+// grantRowReader returns the function that reads the rows of a grant from the sequencer's cache, or nil if the grant is not
+// for a lane. The goroutine of main calls grantRowReader, and any goroutine may call the result.
+func (r *run) grantRowReader(e *core.Effect, lanes int) func(yield func(wire.GrantedRows) bool) {
 	if e.Order.Rows == 0 {
 		return nil
 	}
-	cache, span, share := r.sequenced, e.Order, order.ShareOf(&e.Run, e.Partition, lanes)
+	cache, span, share := r.sequenced, e.Order, order.LaneShareOf(&e.Run, e.Partition, lanes)
 	own, earlier := r.ownColumns, r.earlierColumns
-	return func(yield func(wire.Parcel) bool) {
+	return func(yield func(wire.GrantedRows) bool) {
 		for b := range cache.Read(span, share, own) {
-			if !yield(wire.Parcel{Batch: b}) {
+			if !yield(wire.GrantedRows{Batch: b}) {
 				return
 			}
 		}
 		if earlier.Only == nil || share.Skip == 0 {
 			return
 		}
-		for b := range cache.Read(span, share.Earlier(), earlier) {
-			if !yield(wire.Parcel{Batch: b, Earlier: true}) {
+		for b := range cache.Read(span, share.PrecedingShare(), earlier) {
+			if !yield(wire.GrantedRows{Batch: b, Earlier: true}) {
 				return
 			}
 		}
@@ -91,7 +91,7 @@ func (r *run) packer(e *core.Effect, lanes int) func(yield func(wire.Parcel) boo
 
 // run orders rows until ctx ends or all rows of a bounded job are ordered. A permanent error fails the job.
 func (s *sequencer) run(ctx context.Context) {
-	defer s.r.failures.set(stepOrder, nil)
+	defer s.r.failures.recordAttempt(stepOrder, nil)
 	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}); ; {
 		rank := s.rank
 		err := s.read(ctx)
@@ -103,7 +103,7 @@ func (s *sequencer) run(ctx context.Context) {
 			s.r.post(ctx.Done(), core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error()})
 			return
 		}
-		s.r.failures.set(stepOrder, err)
+		s.r.failures.recordAttempt(stepOrder, err)
 		s.r.log.Warn("will try again", "what", "order the topic's rows", "err", err)
 		if s.rank > rank {
 			wait.Reset()
@@ -130,7 +130,7 @@ func (s *sequencer) read(ctx context.Context) error {
 		return fmt.Errorf("topic %q was deleted and created again since the job began: %w", info.Name, tidemill.ErrInvalid)
 	}
 	s.awaitGrowth(ctx, info)
-	cfg := merged.ConfigOf(spec, s.r.schema, order.MergeOf(&s.a, s.at.Clone()))
+	cfg := merged.ConfigOf(spec, s.r.schema, order.MergeConfigFor(&s.a, s.at.Clone()))
 	cfg.Cache = s.cache
 	seq, err := merged.NewSequencer(ctx, topic, info, cfg)
 	if err != nil {
@@ -141,7 +141,7 @@ func (s *sequencer) read(ctx context.Context) error {
 	until, lastRows := time.Now().Add(spec.Train.Linger), time.Now()
 	for {
 		// With wide rows or many lanes, the cache fills before the grants do. Two rounds keep the workers busy.
-		if err := s.cache.Await(ctx, s.at.Rows()-2*order.RoundRows(&spec.Train)); err != nil {
+		if err := s.cache.WaitForSpace(ctx, s.at.Rows()-2*order.RoundRows(&spec.Train)); err != nil {
 			return err
 		}
 		next, err := seq.Next(ctx, spanRows, until)
@@ -158,8 +158,8 @@ func (s *sequencer) read(ctx context.Context) error {
 			}
 			lastRows = time.Now()
 		}
-		s.r.failures.set(stepOrder, nil)
-		ev := s.advance(next)
+		s.r.failures.recordAttempt(stepOrder, nil)
+		ev := s.mergedRowsEvent(next)
 		select {
 		case s.r.ordered <- ev:
 		case <-ctx.Done():
@@ -178,9 +178,9 @@ func (s *sequencer) read(ctx context.Context) error {
 	}
 }
 
-// advance returns the event that passes newly merged rows to the core. It releases rows for an incomplete round only
+// mergedRowsEvent returns the event that passes newly merged rows to the core. It releases rows for an incomplete round only
 // when the topic has no further rows, so that the rounds of a backlog do not depend on timing.
-func (s *sequencer) advance(next merged.Ordered) *core.Event {
+func (s *sequencer) mergedRowsEvent(next merged.SequencerResult) *core.Event {
 	for p, n := range next.Picks.All() {
 		s.at[p] += n
 	}

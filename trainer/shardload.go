@@ -14,21 +14,21 @@ import (
 // loadEvery is how often the leading trainer fetches the load of each parameter server's shards.
 const loadEvery = 2 * time.Second
 
-// sample is one measurement of the load on all parameter servers. It is not modified once it is published.
-type sample struct {
+// loadSample is one measurement of the load on all parameter servers. It is not modified once it is published.
+type loadSample struct {
 	generation, routes uint64
-	shards             []measured    // load by shard; an empty owner means that the load is unknown
-	notices            []wire.Notice // notices about tables that grow without a limit, and about gaps in live updates
+	shards             []timedShardRate // load by shard; an empty owner means that the load is unknown
+	notices            []wire.Notice    // notices about tables that grow without a limit, and about gaps in live updates
 }
 
-type measured struct {
+type timedShardRate struct {
 	wire.ShardRate
 	at time.Time
 }
 
-// measure periodically samples the load of all shards and reports it to the core, until ctx ends.
-func (r *run) measure(ctx context.Context) {
-	var tables growth
+// monitorShardLoad periodically samples the load of all shards and reports it to the core, until ctx ends.
+func (r *run) monitorShardLoad(ctx context.Context) {
+	var tables tableGrowthMonitor
 	r.countNotices(nil) // publish zeros, so that the metric series exist from the start
 	defer r.countNotices(nil)
 	for ctx.Err() == nil {
@@ -74,16 +74,16 @@ func (r *run) countNotices(notices []wire.Notice) {
 }
 
 // idle reports whether no shard has had a request since the previous sample.
-func (s *sample) idle() bool {
-	return !slices.ContainsFunc(s.shards, func(m measured) bool { return m.RowsPerSecond == nil || *m.RowsPerSecond > 0 })
+func (s *loadSample) idle() bool {
+	return !slices.ContainsFunc(s.shards, func(m timedShardRate) bool { return m.RowsPerSecond == nil || *m.RowsPerSecond > 0 })
 }
 
 // sampleLoad fetches the shard counters of every parameter server once. It omits servers that do not respond within
 // loadEvery.
-func (r *run) sampleLoad(ctx context.Context, a *tidemill.Assignment) *sample {
+func (r *run) sampleLoad(ctx context.Context, a *tidemill.Assignment) *loadSample {
 	ctx, cancel := context.WithTimeout(ctx, loadEvery)
 	defer cancel()
-	s := &sample{generation: a.Generation, routes: a.Routes(), shards: make([]measured, len(a.Shards))}
+	s := &loadSample{generation: a.Generation, routes: a.Routes(), shards: make([]timedShardRate, len(a.Shards))}
 	for i := range s.shards {
 		s.shards[i].Shard = i
 	}
@@ -105,7 +105,7 @@ func (r *run) sampleLoad(ctx context.Context, a *tidemill.Assignment) *sample {
 			defer mu.Unlock()
 			for _, l := range st.Load {
 				if l.Shard >= 0 && l.Shard < len(a.Shards) && a.Shards[l.Shard].Member == id {
-					s.shards[l.Shard] = measured{wire.ShardRate{Shard: l.Shard, Owner: id, Rows: l.Rows, Pulled: l.Pulled, Pushed: l.Pushed}, time.Now()}
+					s.shards[l.Shard] = timedShardRate{wire.ShardRate{Shard: l.Shard, Owner: id, Rows: l.Rows, Pulled: l.Pulled, Pushed: l.Pushed}, time.Now()}
 				}
 			}
 		}()
@@ -116,7 +116,7 @@ func (r *run) sampleLoad(ctx context.Context, a *tidemill.Assignment) *sample {
 
 // rates computes each shard's rate from s and the previous sample, and reports whether all rates are known. The rate of
 // a shard that has changed its owner in between is unknown.
-func (s *sample) rates(last *sample) (known bool) {
+func (s *loadSample) rates(last *loadSample) (known bool) {
 	if last == nil || last.generation != s.generation || len(last.shards) != len(s.shards) {
 		return false
 	}

@@ -12,15 +12,15 @@ const (
 	stallAfter = 10 * time.Second // duration after which a wait is reported as a stall
 )
 
-// stall detects that a job keeps waiting for the same thing. It belongs to the goroutine that leads the job.
-type stall struct {
+// stallDetector detects that a job keeps waiting for the same thing. It belongs to the goroutine that leads the job.
+type stallDetector struct {
 	wait  core.Wait
 	since time.Time
 }
 
 // update records the job's current wait. If that has lasted for stallAfter, it returns a description with the duration,
 // and otherwise "".
-func (s *stall) update(w core.Wait, now time.Time) string {
+func (s *stallDetector) update(w core.Wait, now time.Time) string {
 	if w != s.wait {
 		s.wait, s.since = w, now
 	}
@@ -31,9 +31,9 @@ func (s *stall) update(w core.Wait, now time.Time) string {
 	return fmt.Sprintf("%s (for %v)", w.What, lasted)
 }
 
-// stalled stores the description of a stall in the job's status, and logs when a stall begins and ends. "" means that
+// reportStall stores the description of a stall in the job's status, and logs when a stall begins and ends. "" means that
 // the job is not stalled.
-func (r *run) stalled(what string) {
+func (r *run) reportStall(what string) {
 	r.t.mu.Lock()
 	was := r.overdue
 	r.overdue = what

@@ -8,7 +8,7 @@ import (
 )
 
 func TestStall(t *testing.T) {
-	var s stall
+	var s stallDetector
 	began := time.Unix(1000, 0)
 	for i, look := range []struct{ wait, want string }{
 		{"", ""}, {"", ""}, {"", ""},

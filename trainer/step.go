@@ -34,12 +34,12 @@ func (r *run) step(ctx context.Context, ev *core.Event) {
 	// these events are periodic, so they do not count as activity
 	case core.Loaded, core.Due, core.Members, core.DeltaDue, core.DeltaFrozen, core.DeltaTaken, core.DeltaMissed:
 	default:
-		r.activity.note()
+		r.activity.increment()
 	}
 	owners, origins := r.core.Assignment().Shards, len(r.core.Assignment().Origins)
 	effects := r.core.Step(ev)
 	if slices.ContainsFunc(effects, func(e core.Effect) bool { return e.Kind == core.AppendFence }) {
-		r.cause = causeOf(ev, owners)
+		r.cause = rewindCause(ev, owners)
 		// The core adds partitions at the next quiet point, so any event may be the one that rewinds for them. Lead loads the record.
 		if ev.Kind != core.Lead && len(r.core.Assignment().Origins) > origins {
 			r.cause = "the topic has gained partitions, which are merged from here on"
@@ -60,33 +60,33 @@ func (r *run) step(ctx context.Context, ev *core.Event) {
 			r.startSequencer(ctx, &e)
 		case core.AppendFence:
 			gen := r.core.Assignment().Generation
-			r.queue(ctx, func(ctx context.Context) { r.fence(ctx, gen) })
+			r.enqueueStoreOp(ctx, func(ctx context.Context) { r.appendFenceRecord(ctx, gen) })
 		case core.WriteAssignment:
 			a, why := e.Assignment, r.cause
-			r.queue(ctx, func(ctx context.Context) { r.assign(ctx, a, why) })
+			r.enqueueStoreOp(ctx, func(ctx context.Context) { r.writeAssignment(ctx, a, why) })
 		case core.Grant:
 			a := r.core.Assignment()
 			r.t.grant(e.Member, wire.Grant{
 				Job: r.job, Generation: a.Generation, Partition: e.Partition,
 				Epoch: a.Partitions[e.Partition].Epoch, Routes: a.Routes(), Run: e.Run, Next: e.Next, Order: e.Order, Floor: e.Floor,
-				Pack: r.packer(&e, len(a.Lanes)),
+				Pack: r.grantRowReader(&e, len(a.Lanes)),
 			})
 		case core.CopyShard, core.SettleShard:
-			go r.adopt(ctx, e, r.core.Assignment())
+			go r.requestShardCopy(ctx, e, r.core.Assignment())
 		case core.TakeSnapshot:
 			// Only one snapshot is taken at a time, so any remaining entries belong to failed snapshots.
 			clear(r.began)
 			clear(r.stall)
 			clear(r.written)
 			r.began[e.Number] = time.Now()
-			r.written[e.Number] = map[string]wire.Written{}
+			r.written[e.Number] = map[string]wire.WrittenSnapshotPart{}
 			asg := r.core.Assignment()
 			r.t.mu.Lock()
 			members := r.asg.Members
 			r.t.mu.Unlock()
-			settled := r.dead.below()
+			settled := r.dead.appendedCut()
 			for _, id := range e.PS {
-				go r.snapshot(ctx, members[id], &wire.SnapshotRequest{
+				go r.requestSnapshotPart(ctx, members[id], &wire.SnapshotRequest{
 					Job: r.job, Generation: asg.Generation, Routes: asg.Routes(), Number: e.Number, Round: e.Round, Cut: e.Cut.Clone(), Base: e.Base,
 					Settled: settled,
 				})
@@ -94,12 +94,12 @@ func (r *run) step(ctx context.Context, ev *core.Event) {
 		case core.TakeDelta:
 			r.takeDelta(ctx, e)
 		case core.Commit:
-			m, bad := r.manifest(&e)
+			m, bad := r.buildManifest(&e)
 			took, stall := time.Since(r.began[e.Number]), r.stall[e.Number]
 			delete(r.written, e.Number)
 			delete(r.began, e.Number)
 			delete(r.stall, e.Number)
-			r.queue(ctx, func(ctx context.Context) {
+			r.enqueueStoreOp(ctx, func(ctx context.Context) {
 				if !r.addsClasses(ctx, m, bad) {
 					r.commit(ctx, m, e.Order, took, stall)
 				}
@@ -119,16 +119,16 @@ func (r *run) publishOffsets() {
 	}
 }
 
-func (r *run) queue(ctx context.Context, f func(context.Context)) {
+func (r *run) enqueueStoreOp(ctx context.Context, f func(context.Context)) {
 	select {
 	case r.stores <- f:
 	case <-ctx.Done():
 	}
 }
 
-// fence appends a fence record to the snapshot chain, so that no earlier commit can still succeed. It then reports to
+// appendFenceRecord appends a fence record to the snapshot chain, so that no earlier commit can still succeed. It then reports to
 // the core the snapshot to rewind to. A permanent error fails the job.
-func (r *run) fence(ctx context.Context, generation uint64) {
+func (r *run) appendFenceRecord(ctx context.Context, generation uint64) {
 	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: 2 * time.Second}); ; {
 		err := r.tryFence(ctx, generation)
 		switch {
@@ -140,18 +140,18 @@ func (r *run) fence(ctx context.Context, generation uint64) {
 			wait.Wait(ctx)
 		default:
 			r.log.Error("cannot rewind the job", "err", err)
-			r.reply(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error() + "; " + recoveryAdvice(ctx, r.t.cfg.Bucket, r.job)})
+			r.postFromQueue(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error() + "; " + recoveryAdvice(ctx, r.t.cfg.Bucket, r.job)})
 			return
 		}
 	}
 }
 
-// tryFence makes one attempt to append a fence record; see run.fence. If it returns nil, it has replied to the core.
+// tryFence makes one attempt to append a fence record; see run.appendFenceRecord. If it returns nil, it has replied to the core.
 func (r *run) tryFence(ctx context.Context, generation uint64) error {
 	var last int64
 	var m, top *snapshot.Manifest
 	err := r.retry(ctx, "read the snapshot chain", func() (err error) {
-		if last, m, err = snapshot.Latest(ctx, r.chain); err != nil || last == 0 {
+		if last, m, err = snapshot.LatestRecordNumber(ctx, r.chain); err != nil || last == 0 {
 			return err
 		}
 		top, err = snapshot.ReadManifest(ctx, r.chain, last)
@@ -159,7 +159,7 @@ func (r *run) tryFence(ctx context.Context, generation uint64) error {
 	})
 	if errors.Is(err, tidemill.ErrInvalid) && ctx.Err() == nil { // a newer release wrote the chain
 		r.t.leaveAlone(r.job, err)
-		r.reply(core.Event{Kind: core.NotAssigned, Reason: leftAlone})
+		r.postFromQueue(core.Event{Kind: core.NotAssigned, Reason: leftAlone})
 		return nil
 	}
 	if err != nil {
@@ -187,7 +187,7 @@ func (r *run) tryFence(ctx context.Context, generation uint64) error {
 	if err := r.retry(ctx, "append a fence record", func() error { return snapshot.Commit(ctx, r.chain, f) }); err != nil {
 		return err
 	}
-	from := tidemill.Assignment{Generation: generation, Cut: r.start()}
+	from := tidemill.Assignment{Generation: generation, Cut: r.startCut()}
 	if r.spec.Label.MaxClasses > 0 {
 		from.Spec = *r.model.Load().Spec
 	}
@@ -196,8 +196,8 @@ func (r *run) tryFence(ctx context.Context, generation uint64) error {
 	if m != nil {
 		r.origin = m.Ancestor
 		from.Snapshot, from.Cut, from.Lanes, from.Round, from.Examples = m.Number, m.Cut, m.Lanes, m.Round, m.Examples
-		r.offer.committed(m)
-		r.dead.committed(m)
+		r.offer.enqueueSnapshot(m)
+		r.dead.enqueueBadRows(m)
 		if mayHoldRowsBack(m) {
 			wake(r.rewound)
 		}
@@ -209,7 +209,7 @@ func (r *run) tryFence(ctx context.Context, generation uint64) error {
 	if m != nil {
 		ev.Bad, ev.Read = m.Bad(), m.Examples+m.Bad()
 	}
-	r.reply(ev)
+	r.postFromQueue(ev)
 	return nil
 }
 
@@ -220,11 +220,11 @@ func (r *run) logOf(partition int) tidemill.Origin {
 	return r.asg.Origin(partition)
 }
 
-// start is the cut at which the job began.
-func (r *run) start() tidemill.Cut { return tidemill.Cut(r.spec.Stream.Offsets).Clone() }
+// startCut is the cut at which the job began.
+func (r *run) startCut() tidemill.Cut { return tidemill.Cut(r.spec.Stream.Offsets).Clone() }
 
-// assign writes the job's record by compare-and-set. why is the cause of the current generation, for the job's events.
-func (r *run) assign(ctx context.Context, a tidemill.Assignment, why string) {
+// writeAssignment writes the job's record by compare-and-set. why is the cause of the current generation, for the job's events.
+func (r *run) writeAssignment(ctx context.Context, a tidemill.Assignment, why string) {
 	a.Members = map[string]tidemill.Member{}
 	for _, owners := range [][]tidemill.Owner{a.Partitions, a.Shards} {
 		for _, o := range owners {
@@ -233,7 +233,7 @@ func (r *run) assign(ctx context.Context, a tidemill.Assignment, why string) {
 			}
 		}
 	}
-	r.mark(&a)
+	r.setRecordProgram(&a)
 	if !r.wholeKept { // store a full copy first, because an older release would drop unknown fields from the record
 		r.wholeKept = r.retry(ctx, "store a full copy of the job's record", func() error { return jobrecord.KeepWhole(ctx, r.t.cfg.Records, &a) }) == nil
 	}
@@ -257,7 +257,7 @@ func (r *run) assign(ctx context.Context, a tidemill.Assignment, why string) {
 	if err != nil {
 		if ctx.Err() == nil {
 			r.log.Warn("the assignment could not be written", "err", err)
-			r.reply(core.Event{Kind: core.NotAssigned})
+			r.postFromQueue(core.Event{Kind: core.NotAssigned})
 		}
 		return
 	}
@@ -266,6 +266,6 @@ func (r *run) assign(ctx context.Context, a tidemill.Assignment, why string) {
 	r.asg, r.asgRevision = a, r.wrote.Load()
 	r.t.signal()
 	r.t.mu.Unlock()
-	r.reply(core.Event{Kind: core.Assigned, Assignment: a})
+	r.postFromQueue(core.Event{Kind: core.Assigned, Assignment: a})
 	r.logChanges(ctx, &was, &a, why)
 }

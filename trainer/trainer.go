@@ -48,7 +48,7 @@ type Config struct {
 	Deltas Deltas
 	// Isolator runs engines that may crash in a child process, when the probe rows of a version are predicted. If it is
 	// nil, all engines run in this process.
-	Isolator engine.Isolator
+	Isolator engine.IsolatedCompiler
 	// Tables caches the table files that successive versions of a large model share, so that the other roles of the
 	// process can use the same copy. It may be nil.
 	Tables *snapshot.Cache
@@ -117,16 +117,16 @@ func New(cfg Config) *Trainer {
 	}
 }
 
-// offered notifies the judge that a model has versions to evaluate.
-func (t *Trainer) offered(model string) {
+// notifyJudge notifies the judge that a model has versions to evaluate.
+func (t *Trainer) notifyJudge(model string) {
 	if t.cfg.Judge != nil { // without a local judge, another one finds the versions by scanning the store
 		t.cfg.Judge.Offered(model)
 	}
 }
 
-// offers records, in the leader's lease, whether a model may still get versions, and a lower bound on the cuts of those
+// announceFutureVersions records, in the leader's lease, whether a model may still get versions, and a lower bound on the cuts of those
 // versions. Judges read both from the lease.
-func (t *Trainer) offers(model string, cut tidemill.Cut, more bool) {
+func (t *Trainer) announceFutureVersions(model string, cut tidemill.Cut, more bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.coming, model)
@@ -158,7 +158,7 @@ func (t *Trainer) Run(ctx context.Context) error {
 			return err
 		}
 		var since time.Time
-		err = s.Hold(ctx, 0, func(ctx context.Context) error {
+		err = s.RunWhileHeld(ctx, 0, func(ctx context.Context) error {
 			since = time.Now()
 			t.lead(ctx, s)
 			if ctx.Err() == nil {

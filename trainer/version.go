@@ -17,10 +17,10 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// offerer turns a job's committed snapshots into versions, in order and at the times that offerer.due returns. A judge
+// versionMaker turns a job's committed snapshots into versions, in order and at the times that offerer.due returns. A judge
 // needs only the stored version, so the trainer does not wait for its decision. The offerer's state belongs to the
 // goroutine that executes offerer.run.
-type offerer struct {
+type versionMaker struct {
 	r     *run
 	log   *slog.Logger
 	model string
@@ -46,7 +46,7 @@ type offerer struct {
 
 	cut       tidemill.Cut            // cut of the newest processed snapshot, indexed by the topic's partitions
 	all       tidemill.Cut            // cut of the newest processed snapshot, indexed by the job's partitions
-	unseen    []unseen                // versions that no judge has acknowledged yet
+	unseen    []unevaluatedVersion    // versions that no judge has acknowledged yet
 	needed    tidemill.Cut            // the cut from which the judge last reported needing rows, indexed by the topic's partitions
 	retained  time.Time               // time of the last retention update
 	sentCuts  map[string]tidemill.Cut // the retention cut that was last sent for each topic
@@ -54,8 +54,8 @@ type offerer struct {
 	unchanged bool                    // the last retention update found no change
 }
 
-// unseen is a version that still has to be evaluated on the rows after its cut.
-type unseen struct {
+// unevaluatedVersion is a version that still has to be evaluated on the rows after its cut.
+type unevaluatedVersion struct {
 	version int64
 	cut     tidemill.Cut // the version's cut, indexed by the topic's partitions
 }
@@ -66,13 +66,13 @@ const (
 	offerMost  = time.Minute
 )
 
-func newOfferer(r *run) *offerer {
-	return &offerer{r: r, log: r.log, model: r.spec.Model, kick: make(chan struct{}, 1), proofs: proofs(&r.asg)}
+func newOfferer(r *run) *versionMaker {
+	return &versionMaker{r: r, log: r.log, model: r.spec.Model, kick: make(chan struct{}, 1), proofs: evaluationCutPositions(&r.asg)}
 }
 
-// committed queues a committed snapshot, and protects it from deletion until it is processed.
-func (o *offerer) committed(m *snapshot.Manifest) {
-	o.r.cleaner.offer(m.Number)
+// enqueueSnapshot queues a committed snapshot, and protects it from deletion until it is processed.
+func (o *versionMaker) enqueueSnapshot(m *snapshot.Manifest) {
+	o.r.cleaner.protectSnapshot(m.Number)
 	o.mu.Lock()
 	o.queue = append(o.queue, m)
 	o.mu.Unlock()
@@ -80,7 +80,7 @@ func (o *offerer) committed(m *snapshot.Manifest) {
 }
 
 // finish signals that no further snapshot will come.
-func (o *offerer) finish() {
+func (o *versionMaker) finish() {
 	o.mu.Lock()
 	o.final = true
 	o.mu.Unlock()
@@ -89,9 +89,9 @@ func (o *offerer) finish() {
 
 // run makes versions until ctx ends, or until the job is over and its last snapshot has become a version. After an
 // error it restarts from the stored state.
-func (o *offerer) run(ctx context.Context) {
-	o.r.t.offers(o.model, nil, true)
-	defer o.r.t.offers(o.model, nil, false)
+func (o *versionMaker) run(ctx context.Context) {
+	o.r.t.announceFutureVersions(o.model, nil, true)
+	defer o.r.t.announceFutureVersions(o.model, nil, false)
 	for wait := (retry.Backoff{First: offerFirst, Most: offerMost}); ctx.Err() == nil; wait.Wait(ctx) {
 		began := time.Now()
 		err := o.main(ctx)
@@ -106,7 +106,7 @@ func (o *offerer) run(ctx context.Context) {
 }
 
 // main makes versions until the job is over, ctx ends, or another trainer has made a version with the same number.
-func (o *offerer) main(ctx context.Context) error {
+func (o *versionMaker) main(ctx context.Context) error {
 	if err := o.r.retry(ctx, "read the model's versions", func() error { return o.recover(ctx) }); err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func (o *offerer) main(ctx context.Context) error {
 			m = o.passed // no later snapshot has arrived to replace the postponed one
 		}
 		if m != nil {
-			err := o.offer(ctx, m)
+			err := o.makeVersion(ctx, m)
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
@@ -136,7 +136,7 @@ func (o *offerer) main(ctx context.Context) error {
 				return err
 			}
 			if err != nil { // the snapshot stays, but gets no version
-				o.r.failures.set(stepVersion, err)
+				o.r.failures.recordAttempt(stepVersion, err)
 				o.log.Error("cannot make a version from a snapshot", "err", err)
 			}
 			if queued {
@@ -144,7 +144,7 @@ func (o *offerer) main(ctx context.Context) error {
 				o.queue = o.queue[1:]
 				o.mu.Unlock()
 			}
-			o.r.cleaner.offered(m.Number)
+			o.r.cleaner.unprotectSnapshot(m.Number)
 			continue
 		}
 		if final {
@@ -154,20 +154,20 @@ func (o *offerer) main(ctx context.Context) error {
 		if o.passed != nil {
 			due = time.After(time.Until(o.due(o.passed)))
 		}
-		retain.Reset(max(0, o.retainIn()))
+		retain.Reset(max(0, o.untilRetentionUpdate()))
 		select {
 		case <-ctx.Done():
 		case <-o.kick:
 		case <-due:
 		case <-retain.C:
-			o.retain(ctx)
+			o.updateRetention(ctx)
 		}
 	}
 	return ctx.Err()
 }
 
 // recover reads from the store the next version number, and the progress of the previous leader.
-func (o *offerer) recover(ctx context.Context) error {
+func (o *versionMaker) recover(ctx context.Context) error {
 	b := o.r.t.cfg.Bucket
 	numbers, err := registry.ListVersions(ctx, b, o.model)
 	if err != nil {
@@ -196,14 +196,14 @@ func (o *offerer) recover(ctx context.Context) error {
 			break
 		}
 		v, err := registry.ReadVersionRecord(ctx, b, o.model, n)
-		if err != nil && !retry.Lost(err) {
+		if err != nil && !retry.IsDataLoss(err) {
 			return err
 		}
 		if err != nil || v.Lineage != o.r.line {
 			continue // the version is unreadable, imported, or from an earlier job with this name
 		}
 		if rec == nil || n > rec.Version {
-			o.unseen = append(o.unseen, unseen{n, o.r.ofTopic(v.Cut, v.Origins)})
+			o.unseen = append(o.unseen, unevaluatedVersion{n, o.r.ofTopic(v.Cut, v.Origins)})
 		}
 		if intact {
 			continue
@@ -213,12 +213,12 @@ func (o *offerer) recover(ctx context.Context) error {
 		if err = snapshot.CheckVersion(ctx, b, o.model, n); err == nil {
 			files, err = o.r.t.cfg.Tables.Read(ctx, b, o.model, n)
 		}
-		if err != nil && !retry.Lost(err) {
+		if err != nil && !retry.IsDataLoss(err) {
 			return err
 		}
 		if intact = err == nil; intact {
 			o.offered = max(o.offered, v.Snapshot)
-			o.stored(ctx, files)
+			o.recordNewestVersion(ctx, files)
 			if v.Created.After(o.made) {
 				o.made = v.Created
 			}
@@ -233,8 +233,8 @@ func (o *offerer) recover(ctx context.Context) error {
 // mostRecovered is the number of newest versions that recovery examines. No more than that are under test at a time.
 const mostRecovered = 20
 
-// offer makes a version from a snapshot, unless the snapshot is skipped or postponed.
-func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
+// makeVersion makes a version from a snapshot, unless the snapshot is skipped or postponed.
+func (o *versionMaker) makeVersion(ctx context.Context, m *snapshot.Manifest) error {
 	late, at := o.passed == m, m.Created
 	if late {
 		at = time.Now()
@@ -243,10 +243,10 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 	cut := m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins)
 	defer func() { // advance retention only afterwards, because the probe rows lie before the cut
 		o.cut, o.all, o.unchanged = cut, m.Cut.Clone(), false
-		o.r.t.offers(o.model, cut, true)
-		o.retain(ctx)
+		o.r.t.announceFutureVersions(o.model, cut, true)
+		o.updateRetention(ctx)
 	}()
-	if m.Number <= o.offered || !trained(m) || o.behind(m) {
+	if m.Number <= o.offered || !hasTrainedRows(m) || o.shouldSkip(m) {
 		return nil // the snapshot already has a version, has no rows trained by this job, or is skipped in favour of a later one
 	}
 	if err := o.chooseProbes(ctx, cut); err != nil {
@@ -257,17 +257,17 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 		return nil
 	}
 	b := o.r.t.cfg.Bucket
-	files, err := o.export(ctx, m)
+	files, err := o.versionFiles(ctx, m)
 	if err != nil {
-		o.damaged(ctx, m, err)
+		o.requestFullIfDamaged(ctx, m, err)
 		return fmt.Errorf("snapshot %d cannot be made a version: %w", m.Number, err)
 	}
 	files.Version.Number = o.next
 	files.Version.Created = time.Now().UTC()
-	if files.Version.Parent, err = o.serves(ctx); err != nil {
+	if files.Version.Parent, err = o.servingVersion(ctx); err != nil {
 		return err
 	}
-	if err := o.probe(files); err != nil {
+	if err := o.addProbeRows(files); err != nil {
 		return err
 	}
 	files.Over = files.Version.Parent // the replicas already have the parent version
@@ -298,21 +298,21 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 	if err != nil {
 		return err
 	}
-	o.r.failures.set(stepVersion, nil)
-	o.stored(ctx, files)
+	o.r.failures.recordAttempt(stepVersion, nil)
+	o.recordNewestVersion(ctx, files)
 	o.next++
 	o.offered = m.Number
 	o.made = at // use a time slightly before the version's creation, or every second snapshot would arrive just before the next version is due
-	o.unseen = append(o.unseen, unseen{files.Version.Number, cut})
+	o.unseen = append(o.unseen, unevaluatedVersion{files.Version.Number, cut})
 	if f := o.r.t.cfg.Events.Offered; f != nil {
 		f(files.Version)
 	}
-	o.r.t.offered(o.model)
+	o.r.t.notifyJudge(o.model)
 	return nil
 }
 
-// serves returns the number of the model's serving version, or 0 if there is none or the constant baseline answers.
-func (o *offerer) serves(ctx context.Context) (version int64, err error) {
+// servingVersion returns the number of the model's serving version, or 0 if there is none or the constant baseline answers.
+func (o *versionMaker) servingVersion(ctx context.Context) (version int64, err error) {
 	err = o.r.retry(ctx, "read the champion record", func() error {
 		rec, err := registry.ServingFrom(ctx, o.r.t.cfg.Bucket, o.model, o.champion)
 		if rec != nil {
@@ -326,9 +326,9 @@ func (o *offerer) serves(ctx context.Context) (version int64, err error) {
 	return version, err
 }
 
-// damaged requests that the next snapshot be written whole if err shows that m is damaged. The state is still in
+// requestFullIfDamaged requests that the next snapshot be written whole if err shows that m is damaged. The state is still in
 // memory, and incremental snapshots on top of damaged files would be useless.
-func (o *offerer) damaged(ctx context.Context, m *snapshot.Manifest, err error) {
+func (o *versionMaker) requestFullIfDamaged(ctx context.Context, m *snapshot.Manifest, err error) {
 	// err may be about the graph file, which is not part of a snapshot, so verify the snapshot itself.
 	if errors.Is(err, tidemill.ErrCorrupt) && errors.Is(snapshot.Verify(ctx, o.r.t.cfg.Bucket, m), tidemill.ErrCorrupt) {
 		o.r.post(ctx.Done(), core.Event{Kind: core.Damaged, Number: m.Number})

@@ -11,12 +11,12 @@ import (
 
 // chooseProbes reads the probe rows for all future versions, unless it has them already. The rows lie before cut, so
 // the topic may drop them once the snapshot at cut has been processed.
-func (o *offerer) chooseProbes(ctx context.Context, cut tidemill.Cut) error {
+func (o *versionMaker) chooseProbes(ctx context.Context, cut tidemill.Cut) error {
 	if o.probes != nil {
 		return nil
 	}
 	err := retry.Read(ctx, o.log, "read the probe rows", func() (err error) {
-		o.probes, err = predict.FirstRows(ctx, o.r.t.cfg.Source, o.r.model.Load(), o.r.start(), cut)
+		o.probes, err = predict.FirstRows(ctx, o.r.t.cfg.Source, o.r.model.Load(), o.r.startCut(), cut)
 		if err == nil && o.probes == nil { // a warm start has trained no rows of its own yet
 			o.probes, err = predict.FirstRows(ctx, o.r.t.cfg.Source, o.r.model.Load(), make(tidemill.Cut, len(cut)), cut)
 		}
@@ -31,12 +31,12 @@ func (o *offerer) chooseProbes(ctx context.Context, cut tidemill.Cut) error {
 	return nil
 }
 
-// probe adds the job's probe rows to a version, along with the version's predictions for them.
-func (o *offerer) probe(files *snapshot.VersionFiles) error {
+// addProbeRows adds the job's probe rows to a version, along with the version's predictions for them.
+func (o *versionMaker) addProbeRows(files *snapshot.VersionFiles) error {
 	if o.probes == nil {
 		return nil
 	}
-	m, err := predict.LoadIn(files, o.r.t.cfg.Isolator)
+	m, err := predict.LoadIsolated(files, o.r.t.cfg.Isolator)
 	if err != nil {
 		return nil // the gate rejects a version that does not load
 	}

@@ -128,14 +128,14 @@ func TestCandidatesAtTheirOwnPace(t *testing.T) {
 			a.Spec.Gate.Every, a.Generation = time.Hour, taken
 			r := newRun(New(Config{Bucket: b, Source: stream, Logger: slog.New(slog.DiscardHandler)}), a, 0)
 			r.schema = predicttest.Schema()
-			err = r.use(t.Context(), &a.Spec)
+			err = r.setNextSpec(t.Context(), &a.Spec)
 			must(t, err)
 			r.cleaner, err = newCleaner(r)
 			must(t, err)
 			o := newOfferer(r)
-			chain, err := snapshot.Snapshots(b, "m")
+			chain, err := snapshot.ManifestChain(b, "m")
 			must(t, err)
-			_, first, err := snapshot.Latest(t.Context(), chain)
+			_, first, err := snapshot.LatestRecordNumber(t.Context(), chain)
 			must(t, err)
 			ctx, stop := context.WithCancel(t.Context())
 			done := make(chan struct{})
@@ -164,7 +164,7 @@ func TestCandidatesAtTheirOwnPace(t *testing.T) {
 			commit := func(n int64) {
 				m := *first
 				m.Number, m.Created = n, time.Now()
-				o.committed(&m)
+				o.enqueueSnapshot(&m)
 			}
 			commit(1)
 			versions(time.Minute, 1)
@@ -200,19 +200,19 @@ func TestVersionsComeInOrder(t *testing.T) {
 		a := ended(t, b, tidemill.JobRunning)
 		r := newRun(New(Config{Bucket: b, Source: stream, Sessions: sessions, Logger: slog.New(slog.DiscardHandler)}), a, 0)
 		r.schema = predicttest.Schema()
-		err = r.use(t.Context(), &a.Spec)
+		err = r.setNextSpec(t.Context(), &a.Spec)
 		must(t, err)
 		r.cleaner, err = newCleaner(r)
 		must(t, err)
 		o := newOfferer(r)
-		chain, err := snapshot.Snapshots(b, "m")
+		chain, err := snapshot.ManifestChain(b, "m")
 		must(t, err)
-		_, m, err := snapshot.Latest(t.Context(), chain)
+		_, m, err := snapshot.LatestRecordNumber(t.Context(), chain)
 		must(t, err)
 		for n := int64(1); n <= 3; n++ {
 			next := *m
 			next.Number, next.Cut = n, tidemill.Cut{10 * n}
-			o.committed(&next)
+			o.enqueueSnapshot(&next)
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})
@@ -229,7 +229,7 @@ func TestVersionsComeInOrder(t *testing.T) {
 		if cut := stream.cut.Load(); cut == nil || (*cut)[0] != 10 {
 			t.Errorf("while nobody judges the stream keeps rows from %v on", cut)
 		}
-		value, err := json.Marshal(wire.Judging{Seen: 2, From: tidemill.Cut{25}})
+		value, err := json.Marshal(wire.JudgeStatus{Seen: 2, From: tidemill.Cut{25}})
 		must(t, err)
 		_, err = sessions.Create(t.Context(), wire.JudgePrefix+"m", value)
 		must(t, err)

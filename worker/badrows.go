@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// undecodable marks as bad rows those records in the batch's range that the stream could not decode.
-func (b *batcher) undecodable(pieces []tidemill.Batch) {
+// markUndecodable marks as bad rows those records in the batch's range that the stream could not decode.
+func (b *batcher) markUndecodable(pieces []tidemill.Batch) {
 	from := len(b.bad)
 	for _, p := range pieces {
 		for _, r := range p.Bad {
@@ -19,8 +19,8 @@ func (b *batcher) undecodable(pieces []tidemill.Batch) {
 	b.reportBad(b.bad[from:])
 }
 
-// drop removes rows from the batch and records them as bad rows.
-func (b *batcher) drop(bad []feature.BadRow) {
+// dropBadRows removes rows from the batch and records them as bad rows.
+func (b *batcher) dropBadRows(bad []feature.BadRow) {
 	if len(bad) == 0 {
 		return
 	}
@@ -44,7 +44,7 @@ func (b *batcher) fillOffsets() {
 
 // remove removes rows from the batch. fillOffsets must have been called.
 func (b *batcher) remove(rows []feature.BadRow) {
-	rec := feature.Drop(b.rec, rows)
+	rec := feature.DropRows(b.rec, rows)
 	b.rec.Release()
 	b.rec = rec
 	gone := map[int]bool{}

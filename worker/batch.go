@@ -27,43 +27,43 @@ import (
 // gradient buffers are therefore not overwritten until the next batch's parameters have been pulled. The ids are needed
 // for that pull, so they alternate between two sets of buffers.
 type batcher struct {
-	o      *loop
+	o      *trainingLoop
 	m      *model.Model
 	shards []int // index of the owning parameter server, by shard
 	home   int   // index of the parameter server that owns the home shard, which holds feature statistics and metrics
 
-	cur       core.Batch
-	*prepared           // the current batch
-	spare     *prepared // the previous batch, whose ids a push may still use
-	state     *feature.State
-	hasState  bool          // the learned state, such as feature statistics, has been pulled at least once
-	guessed   [][]uint64    // scratch buffers for checkGuess, indexed by table
-	slots     chan struct{} // semaphore that limits concurrent computations; a batch holds one slot while it is computed
-	ws        *feature.Workspace
-	others    []*feature.Workspace // workspaces of the helper goroutines that compute numeric features
-	params    engine.Params
-	step      engine.Stepper
-	onGPU     bool           // the engine's stepper computes on a GPU
-	deriver   engine.Deriver // derives the batch's ids if they depend on the engine's learned state; otherwise nil
-	result    *engine.Result
-	outs      []progress.Outcome
-	tag       wire.Tag
-	peers     []peer
-	times     []int64  // scratch buffer for event times
-	hot       *hotRows // cache of frequently used rows; nil if the job has none
-	tables    int      // number of the engine's tables; the tables with the state of windowed aggregates follow them
-	pages     [][]float32
-	early     early
-	wholeSums bool // windowed sums are rounded; see jobrecord.WholeSums
+	cur            core.Batch
+	*preparedBatch                // the current batch
+	spare          *preparedBatch // the previous batch, whose ids a push may still use
+	state          *feature.State
+	hasState       bool          // the learned state, such as feature statistics, has been pulled at least once
+	guessed        [][]uint64    // scratch buffers for checkGuess, indexed by table
+	slots          chan struct{} // semaphore that limits concurrent computations; a batch holds one slot while it is computed
+	ws             *feature.Workspace
+	others         []*feature.Workspace // workspaces of the helper goroutines that compute numeric features
+	params         engine.Params
+	step           engine.Stepper
+	onGPU          bool                   // the engine's stepper computes on a GPU
+	deriver        engine.StatefulStepper // derives the batch's ids if they depend on the engine's learned state; otherwise nil
+	result         *engine.Result
+	outs           []progress.Outcome
+	tag            wire.Tag
+	peers          []serverExchange
+	times          []int64  // scratch buffer for event times
+	hot            *hotRows // cache of frequently used rows; nil if the job has none
+	tables         int      // number of the engine's tables; the tables with the state of windowed aggregates follow them
+	pages          [][]float32
+	early          precomputePlan
+	wholeSums      bool // windowed sums are rounded; see jobrecord.WholeSums
 }
 
-// prepared holds the parts of a batch that can be computed before its parameters are pulled.
-type prepared struct {
+// preparedBatch holds the parts of a batch that can be computed before its parameters are pulled.
+type preparedBatch struct {
 	rng   tidemill.Range
 	from  *readAhead
-	parts []part // the batch's rows, as ranges of blocks that were read ahead
+	parts []blockSlice // the batch's rows, as ranges of blocks that were read ahead
 	// The field made is true if the batch's inputs were completely precomputed when its rows were read. Otherwise the
-	// inputs are computed from the rows: first the ids (in batcher.identify), then the numbers and labels (in
+	// inputs are computed from the rows: first the ids (in batcher.computeAndRouteIDs), then the numbers and labels (in
 	// batcher.compute).
 	made bool
 	// the batch's rows without the bad ones; with precomputed inputs, they are assembled only on demand or for windowed
@@ -74,7 +74,7 @@ type prepared struct {
 	rowOf     []int64   // offset of each row; nil while the offsets are consecutive from rng.First
 	bad       []snapshot.BadRow
 	in        *engine.Inputs // the batch's inputs; points to either prepared.own or prepared.shared
-	derived   *engine.Inputs // inputs that the engine receives; they differ from the batch's inputs only if an engine.Deriver computes the ids
+	derived   *engine.Inputs // inputs that the engine receives; they differ from the batch's inputs only if an engine.StatefulStepper computes the ids
 	own       engine.Inputs  // inputs whose buffers all belong to the batcher
 	shared    engine.Inputs  // inputs that alias a block's buffers, except for keys and offsets
 	offsets   []int32        // buffer for shared.Offsets
@@ -82,11 +82,11 @@ type prepared struct {
 	sparse    bool        // the batch's ids, their lookups and the lists of ids to pull have been computed
 	guess     bool        // the ids were computed from the learned state of an earlier round
 	requested []serverIDs // ids to pull, indexed by parameter server
-	paged
+	batchPages
 }
 
-func newPrepared(ps, tables, pages int) *prepared {
-	p := &prepared{requested: make([]serverIDs, ps), paged: newPaged(ps, tables, pages)}
+func newPrepared(ps, tables, pages int) *preparedBatch {
+	p := &preparedBatch{requested: make([]serverIDs, ps), batchPages: newPaged(ps, tables, pages)}
 	p.in = &p.own
 	for i := range p.requested {
 		p.requested[i] = serverIDs{make([][]uint64, tables), make([][]int32, tables)}
@@ -94,7 +94,7 @@ func newPrepared(ps, tables, pages int) *prepared {
 	return p
 }
 
-func newBatcher(o *loop, a *tidemill.Assignment) *batcher {
+func newBatcher(o *trainingLoop, a *tidemill.Assignment) *batcher {
 	b := &batcher{o: o, m: o.m, state: o.m.Plan.NewState(), ws: o.m.Plan.NewWorkspace(), step: o.m.Engine.NewStepper(), early: newEarly(o.m)}
 	number := map[string]int{}
 	for i, id := range a.PSes() {
@@ -105,7 +105,7 @@ func newBatcher(o *loop, a *tidemill.Assignment) *batcher {
 		b.shards[s] = number[owner.Member]
 	}
 	b.home = b.shards[tidemill.HomeShard(len(b.shards))]
-	b.deriver, _ = b.step.(engine.Deriver)
+	b.deriver, _ = b.step.(engine.StatefulStepper)
 	b.onGPU = strings.HasPrefix(b.m.Engine.Profile(), tidemill.OnGPUs)
 	tables, tensors := b.m.Layout.Tables, b.m.Layout.Tensors
 	b.tables = len(b.m.Engine.Tables())
@@ -116,47 +116,47 @@ func newBatcher(o *loop, a *tidemill.Assignment) *batcher {
 	for k, t := range tensors {
 		b.params.Dense[k] = make([]float32, t.Len())
 	}
-	b.peers = make([]peer, len(number))
+	b.peers = make([]serverExchange, len(number))
 	for i := range b.peers {
 		b.peers[i].grads = make([][]float32, len(tables))
 	}
-	b.prepared, b.spare = newPrepared(len(b.peers), len(tables), len(b.pages)), newPrepared(len(b.peers), len(tables), len(b.pages))
+	b.preparedBatch, b.spare = newPrepared(len(b.peers), len(tables), len(b.pages)), newPrepared(len(b.peers), len(tables), len(b.pages))
 	if core.Keeps(&a.Spec.Train) > 0 {
 		b.hot = newHotRows(a.Spec.Train.HotRows, len(b.peers), tables)
 	}
 	return b
 }
 
-// kept returns the number of examples of the current batch.
-func (b *batcher) kept() int { return b.in.N }
+// exampleCount returns the number of examples of the current batch.
+func (b *batcher) exampleCount() int { return b.in.N }
 
 // begin makes cur the current batch and prepares it. The push of the previous batch may still be in progress.
 func (b *batcher) begin(ctx context.Context, cur core.Batch) error {
 	b.cur = cur
-	b.prepared.release()
-	b.prepared, b.spare = b.spare, b.prepared
-	if b.o.crowded() {
-		b.inherit(b.spare)
+	b.preparedBatch.release()
+	b.preparedBatch, b.spare = b.spare, b.preparedBatch
+	if b.o.hasManyPartitions() {
+		b.reuseBuffers(b.spare)
 	}
 	return b.prepare(ctx, cur.Range)
 }
 
-// inherit takes over the buffers of the previous batch that no push references, so that the partition needs only one
+// reuseBuffers takes over the buffers of the previous batch that no push references, so that the partition needs only one
 // set of them.
-func (p *prepared) inherit(before *prepared) {
+func (p *preparedBatch) reuseBuffers(before *preparedBatch) {
 	p.own, before.own = before.own, p.own
 	for t := range min(len(p.lookups), len(before.lookups)) {
 		p.lookups[t].Index, before.lookups[t].Index = before.lookups[t].Index, nil
 	}
 }
 
-func (p *prepared) release() {
+func (p *preparedBatch) release() {
 	if p.rec != nil {
 		p.rec.Release()
 		p.rec = nil
 	}
 	for i := range p.parts {
-		p.from.drop(p.parts[i].block)
+		p.from.releaseBlock(p.parts[i].rowBlock)
 	}
 	clear(p.parts)
 	p.parts, p.made = p.parts[:0], false
@@ -164,38 +164,38 @@ func (p *prepared) release() {
 
 // prepare reads the rows of a batch and computes the inputs that do not depend on the pull.
 func (b *batcher) prepare(ctx context.Context, rng tidemill.Range) (err error) {
-	b.prepared.release()
+	b.preparedBatch.release()
 	b.from = b.o.in.rows
 	if !b.from.has(rng) {
-		b.o.turnTo(awaitsRows)
+		b.o.setActivity(awaitsRows)
 	}
 	if b.parts, err = b.from.next(ctx, b.parts, rng); err != nil {
 		return err
 	}
-	b.o.turnTo(computes)
+	b.o.setActivity(computes)
 	b.rng, b.bad, b.rowOf, b.sparse, b.guess, b.filled = rng, b.bad[:0], nil, false, false, false
 	b.arrived = b.parts[len(b.parts)-1].Appended
-	b.made = !slices.ContainsFunc(b.parts, func(p part) bool { return p.plan != b.m.Plan })
+	b.made = !slices.ContainsFunc(b.parts, func(p blockSlice) bool { return p.plan != b.m.Plan })
 	if b.m.Memory != nil && (b.hot != nil || b.warmsUp()) {
 		// precomputed inputs are unusable if the state of the windowed aggregates must be pulled separately from the
 		// weights, or if some rows only update the aggregates
 		b.made = false
 	}
 	if b.made {
-		err = b.share()
+		err = b.usePrecomputedInputs()
 	} else {
-		err = b.unpack()
+		err = b.buildUsableRows()
 	}
 	if err != nil {
 		return err
 	}
-	return b.build(false)
+	return b.buildParameterIDs(false)
 }
 
-// build computes the ids of the parameter rows that the batch needs. batcher.prepare calls it for every batch before
+// buildParameterIDs computes the ids of the parameter rows that the batch needs. batcher.prepare calls it for every batch before
 // the pull, when it can do only the work that does not need the round's learned state. If ids are still missing or must
 // be recomputed after the pull, batcher.compute calls it again with the argument true.
-func (b *batcher) build(pulled bool) error {
+func (b *batcher) buildParameterIDs(pulled bool) error {
 	if b.needsWindows() {
 		if !pulled {
 			if err := b.listPages(); err != nil || !b.idsPrecedeWindows() {
@@ -218,7 +218,7 @@ func (b *batcher) build(pulled bool) error {
 			return nil
 		}
 	}
-	return b.identify()
+	return b.computeAndRouteIDs()
 }
 
 // checkGuess recomputes the ids with the learned state of the batch's round, and pulls again if they differ from the
@@ -228,7 +228,7 @@ func (b *batcher) checkGuess(ctx context.Context) error {
 	for t := range b.lookups {
 		b.guessed[t] = append(b.guessed[t][:0], b.lookups[t].Unique...)
 	}
-	if err := b.identify(); err != nil {
+	if err := b.computeAndRouteIDs(); err != nil {
 		return err
 	}
 	if slices.EqualFunc(b.guessed, b.lookups, func(ids []uint64, l engine.Lookup) bool { return slices.Equal(ids, l.Unique) }) {
@@ -239,7 +239,7 @@ func (b *batcher) checkGuess(ctx context.Context) error {
 
 // idsAreFixed reports whether a batch's ids can be computed without the learned state of its round.
 func (b *batcher) idsAreFixed() bool {
-	return b.deriver == nil && (!b.m.Plan.Learns() || b.m.Plan.SparseFrozen(b.state))
+	return b.deriver == nil && (!b.m.Plan.HasLearnedState() || b.m.Plan.SparseFrozen(b.state))
 }
 
 // compute computes the predictions, outcomes and gradient from the pulled parameters.
@@ -261,7 +261,7 @@ func (b *batcher) compute(ctx context.Context) error {
 	}
 	for {
 		if !known {
-			if err := b.build(true); err != nil {
+			if err := b.buildParameterIDs(true); err != nil {
 				return err
 			}
 			if err := b.pullAgain(ctx); err != nil {
@@ -269,16 +269,16 @@ func (b *batcher) compute(ctx context.Context) error {
 			}
 			known = true
 		}
-		if err := b.gather(); err != nil {
+		if err := b.arrangePulled(); err != nil {
 			return err
 		}
 		if !b.made && b.deriver == nil {
-			if err := b.numbers(); err != nil {
+			if err := b.fillNumbersAndLabels(); err != nil {
 				return err
 			}
 		}
 		b.m.Plan.Start(b.in, b.state)
-		b.keys()
+		b.fillRandomKeys()
 		if b.deriver != nil {
 			b.derived.Partition = max(0, b.o.source)
 			b.deriver.Final(b.o.rank(b.rng.Next-1)+1 == b.o.final)
@@ -297,14 +297,14 @@ func (b *batcher) compute(ctx context.Context) error {
 		if len(bad) == 0 {
 			break
 		}
-		b.drop(bad)
+		b.dropBadRows(bad)
 		known = false // the remaining rows need fewer parameters, so recompute the ids
 	}
 	if b.m.Spec.Train.Reduction == tidemill.ReduceSum {
 		engine.Scale(b.result, float32(b.in.N))
 	}
 	engine.ClipNorm(b.result, b.m.Spec.Optimizer.ClipNorm)
-	b.scatter()
+	b.splitGradient()
 	return b.fillTag()
 }
 
@@ -317,7 +317,7 @@ func (b *batcher) fallBackToCPU(err error) bool {
 	if f := b.o.w.cfg.Events.Device; f != nil {
 		f(b.o.job, err)
 	}
-	m, compile := b.m.Spare()
+	m, compile := b.m.CPUFallback()
 	if m == nil || compile != nil {
 		return false
 	}

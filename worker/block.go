@@ -16,12 +16,12 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// block holds rows as they were read. If the feature inputs depend only on the rows, it holds those too. A batch is
+// rowBlock holds rows as they were read. If the feature inputs depend only on the rows, it holds those too. A batch is
 // then just a range of the block, so even a tiny batch has little overhead.
 //
 // The reading goroutine fills a block. The block then belongs to the partition's training loop, until the loop returns
 // it through readAhead.free.
-type block struct {
+type rowBlock struct {
 	tidemill.Batch
 	// plan is the feature plan that computed the inputs and event times of all rows. It is nil if the inputs must be
 	// computed batch by batch, because some rows are bad, the offsets have gaps, or the transforms depend on learned
@@ -33,8 +33,8 @@ type block struct {
 	refs  int     // number of references to the block, from the read-ahead buffer and from the parts of batches
 }
 
-// early describes the inputs that can be precomputed for a block, before its batches are formed.
-type early struct {
+// precomputePlan describes the inputs that can be precomputed for a block, before its batches are formed.
+type precomputePlan struct {
 	plan   *feature.Plan  // feature plan; nil if no inputs can be precomputed
 	memory *windowed.Plan // plan of the windowed aggregates; nil if the job has none
 	late   []int          // numeric inputs that are filled in later; see feature.Plan.LateNumbers
@@ -42,22 +42,22 @@ type early struct {
 
 // newEarly determines which inputs of a model can be precomputed. None can if windowed aggregates feed anything other
 // than numeric inputs.
-func newEarly(m *model.Model) early {
-	e := early{plan: m.Plan, memory: m.Memory}
+func newEarly(m *model.Model) precomputePlan {
+	e := precomputePlan{plan: m.Plan, memory: m.Memory}
 	if m.Memory != nil {
 		var ok bool
-		if e.late, ok = m.Plan.LateNumbers(m.Memory.Made()); !ok {
+		if e.late, ok = m.Plan.LateNumbers(m.Memory.OutputColumnNames()); !ok {
 			e.plan = nil
 		}
 	}
 	return e
 }
 
-// fill precomputes the inputs of the block's rows, if possible. ws must be a workspace of e.plan.
-func (k *block) fill(e early, ws *feature.Workspace) {
+// precomputeInputs precomputes the inputs of the block's rows, if possible. ws must be a workspace of e.plan.
+func (k *rowBlock) precomputeInputs(e precomputePlan, ws *feature.Workspace) {
 	plan := e.plan
 	k.plan = nil
-	if plan == nil || k.Rows.NumRows() == 0 || k.Offsets != nil || len(k.Bad) > 0 || plan.Transforms() {
+	if plan == nil || k.Rows.NumRows() == 0 || k.Offsets != nil || len(k.Bad) > 0 || plan.HasLearnedTransforms() {
 		return
 	}
 	// Errors are ignored here. They occur again, and are reported, when a batch is built from the rows.
@@ -91,19 +91,19 @@ func clearFutureTimes(times []int64, at time.Time) []int64 {
 	return times
 }
 
-// part is the range [lo, hi) of a block's rows. The field rng holds their offsets in the log.
-type part struct {
-	*block
+// blockSlice is the range [lo, hi) of a block's rows. The field rng holds their offsets in the log.
+type blockSlice struct {
+	*rowBlock
 	rng    tidemill.Range
 	lo, hi int // row indexes; valid only if the block has a plan
 }
 
 // batch returns the part's rows; the caller releases them.
-func (p *part) batch() tidemill.Batch { return p.Slice(p.rng) }
+func (p *blockSlice) batch() tidemill.Batch { return p.Slice(p.rng) }
 
-// newest returns the newest of a batch's event times, or 0 if it has none. From edition 3 of the learning rules on, it
+// newestEventTime returns the newest of a batch's event times, or 0 if it has none. From edition 3 of the learning rules on, it
 // ignores an isolated time far ahead of the following ones.
-func newest(s *tidemill.Spec, times []int64) int64 {
+func newestEventTime(s *tidemill.Spec, times []int64) int64 {
 	if edition.RobustWatermark.In(s.Rules) {
 		return watermark.Newest(times, s.Time.MaxOutOfOrder)
 	}
@@ -117,9 +117,9 @@ func newest(s *tidemill.Spec, times []int64) int64 {
 	return most
 }
 
-// view fills its first argument with the inputs of the part. The slices alias those of the block, with two exceptions:
+// viewInputs fills its first argument with the inputs of the part. The slices alias those of the block, with two exceptions:
 // Keys, and Offsets if the rows have varying numbers of ids. Offsets then uses the given buffer.
-func (p *part) view(in *engine.Inputs, offsets *[]int32) {
+func (p *blockSlice) viewInputs(in *engine.Inputs, offsets *[]int32) {
 	b, n := &p.in, p.hi-p.lo
 	in.N, in.Fields, in.Width, in.Values = n, b.Fields, b.Width, nil
 	first, last := p.lo*b.Fields, p.hi*b.Fields
@@ -144,8 +144,8 @@ func (p *part) view(in *engine.Inputs, offsets *[]int32) {
 	}
 }
 
-// add appends the part's inputs to the given inputs.
-func (p *part) add(in *engine.Inputs) {
+// appendInputs appends the part's inputs to the given inputs.
+func (p *blockSlice) appendInputs(in *engine.Inputs) {
 	b := &p.in
 	first, last := p.lo*b.Fields, p.hi*b.Fields
 	from, at := b.Offsets[first], int32(len(in.IDs))
@@ -169,17 +169,17 @@ func (p *part) add(in *engine.Inputs) {
 	in.N += p.hi - p.lo
 }
 
-// record returns the rows of parts as one batch; the caller releases it.
-func record(parts []part) (arrow.RecordBatch, error) {
+// batchFromSlices returns the rows of parts as one batch; the caller releases it.
+func batchFromSlices(parts []blockSlice) (arrow.RecordBatch, error) {
 	pieces := make([]tidemill.Batch, len(parts))
 	for i := range parts {
 		pieces[i] = parts[i].batch()
 	}
-	return joined(pieces)
+	return joinBatches(pieces)
 }
 
-// joined returns the rows of pieces as one batch, and takes over the pieces' references.
-func joined(pieces []tidemill.Batch) (arrow.RecordBatch, error) {
+// joinBatches returns the rows of pieces as one batch, and takes over the pieces' references.
+func joinBatches(pieces []tidemill.Batch) (arrow.RecordBatch, error) {
 	if len(pieces) == 1 {
 		return pieces[0].Rows, nil
 	}
@@ -189,7 +189,7 @@ func joined(pieces []tidemill.Batch) (arrow.RecordBatch, error) {
 // concat joins the pieces in which a batch was read, and releases them.
 func concat(pieces []tidemill.Batch) (arrow.RecordBatch, error) {
 	// Pieces that were read before a column was added lack that column. The newest piece has all columns.
-	fit := rows.NewFitter(pieces[len(pieces)-1].Rows.Schema(), nil)
+	fit := rows.NewSchemaConverter(pieces[len(pieces)-1].Rows.Schema(), nil)
 	parts := make([]arrow.RecordBatch, 0, len(pieces))
 	defer func() {
 		for _, p := range parts {

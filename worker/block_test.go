@@ -101,9 +101,9 @@ architecture: {kind: logistic}
 			in.rows = append(in.rows, tidemill.Batch{Range: tidemill.Range{First: int64(at), Next: int64(at + k)}, Rows: all.NewSlice(int64(at), int64(at+k))})
 			at += k
 		}
-		o := &loop{w: New(Config{}), m: m}
+		o := &trainingLoop{w: New(Config{}), m: m}
 		partitions := rapid.SampledFrom([]int{1, 1, totalReadAhead}).Draw(t, "partitions")
-		o.in = &reading{rows: newReadAhead(context.Background(), in, newEarly(m), partitions, 4, 0, int64(n))}
+		o.in = &partitionReader{rows: newReadAhead(context.Background(), in, newEarly(m), partitions, 4, 0, int64(n))}
 		b := newBatcher(o, &tidemill.Assignment{Shards: []tidemill.Owner{{Member: "a"}}})
 		for at := 0; at < n; {
 			k := min(n-at, rapid.IntRange(1, 25).Draw(t, "batch"))
@@ -112,12 +112,12 @@ architecture: {kind: logistic}
 				t.Fatal(err)
 			}
 			if rapid.Bool().Draw(t, "separate") {
-				if err := b.separate(); err != nil {
+				if err := b.detachFromBlocks(); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if !b.made {
-				if err := m.Plan.Numeric(b.ws, b.in, b.rec, state); err != nil {
+				if err := m.Plan.FillDense(b.ws, b.in, b.rec, state); err != nil {
 					t.Fatal(err)
 				}
 				if err := m.Plan.Labels(b.in, b.rec); err != nil {
@@ -132,7 +132,7 @@ architecture: {kind: logistic}
 			if len(checked) == 0 {
 				var want engine.Inputs
 				ws := m.Plan.NewWorkspace()
-				if m.Plan.Sparse(ws, &want, part, state) != nil || m.Plan.Numeric(ws, &want, part, state) != nil || m.Plan.Labels(&want, part) != nil {
+				if m.Plan.Sparse(ws, &want, part, state) != nil || m.Plan.FillDense(ws, &want, part, state) != nil || m.Plan.Labels(&want, part) != nil {
 					t.Fatal("the rows cannot be used")
 				}
 				got := b.in
@@ -151,7 +151,7 @@ architecture: {kind: logistic}
 			part.Release()
 			at += k
 		}
-		b.prepared.release()
+		b.preparedBatch.release()
 		b.spare.release()
 		o.in.rows.close()
 		all.Release()

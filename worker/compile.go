@@ -42,7 +42,7 @@ func (w *Worker) compile(ctx context.Context, a *tidemill.Assignment, schema *ar
 			return nil, fmt.Errorf("%w: %w", errLater, err)
 		}
 	}
-	return model.CompileFor(&a.Spec, schema, o)
+	return model.CompileWithOptions(&a.Spec, schema, o)
 }
 
 // threads returns the number of threads per slot for engines that run their own threads. It is the slot's share of the

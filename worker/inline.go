@@ -15,7 +15,7 @@ import (
 // Inline trains a job in the caller's goroutine, as a backtest does. The caller takes the place of the stream and of the trainer: it
 // adds rows and decides on the size of each round. The job has one partition and one parameter server, and nothing is retried.
 type Inline struct {
-	o     *loop
+	o     *trainingLoop
 	added int64 // offset after the last row that was added
 	cur   core.Batch
 }
@@ -23,24 +23,24 @@ type Inline struct {
 // NewInline returns a worker for the job of a, which begins at offset 0. m is the job's compiled spec.
 func NewInline(ctx context.Context, a *tidemill.Assignment, m *model.Model, server wire.PS) (*Inline, error) {
 	o := newLoop(New(Config{Member: a.Partitions[0].Member}), a, 0, m, nil, nil, nil)
-	o.ps, o.in = []wire.PS{server}, &reading{rows: &readAhead{free: make(chan *block, 2)}}
+	o.ps, o.in = []wire.PS{server}, &partitionReader{rows: &readAhead{free: make(chan *rowBlock, 2)}}
 	o.remote = false
-	err := o.call(ctx, &core.Effect{Kind: core.SendFence}).Err
+	err := o.callServer(ctx, &core.Effect{Kind: core.SendFence}).Err
 	return &Inline{o: o, cur: core.Batch{Members: []int{0}}}, err
 }
 
 // Add appends rows to the partition. The caller still owns them.
 func (w *Inline) Add(rows arrow.RecordBatch) {
 	ahead, b := w.o.in.rows, w.o.batch
-	var k *block
+	var k *rowBlock
 	select {
 	case k = <-ahead.free:
 	default:
-		k = new(block)
+		k = new(rowBlock)
 	}
 	rows.Retain()
 	k.Batch, k.refs = tidemill.Batch{Range: tidemill.Range{First: w.added, Next: w.added + rows.NumRows()}, Rows: rows}, 1
-	k.fill(b.early, b.ws)
+	k.precomputeInputs(b.early, b.ws)
 	ahead.have, w.added = append(ahead.have, k), k.Range.Next
 }
 

@@ -8,11 +8,11 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// share builds the batch's inputs from the precomputed inputs of its blocks. If the job has windowed aggregates, it
+// usePrecomputedInputs builds the batch's inputs from the precomputed inputs of its blocks. If the job has windowed aggregates, it
 // also assembles the batch's rows (b.rec), from which the aggregates are computed.
-func (b *batcher) share() (err error) {
+func (b *batcher) usePrecomputedInputs() (err error) {
 	if b.m.Memory != nil {
-		if b.rec, err = record(b.parts); err != nil {
+		if b.rec, err = batchFromSlices(b.parts); err != nil {
 			return err
 		}
 	}
@@ -22,23 +22,23 @@ func (b *batcher) share() (err error) {
 			b.times = append(b.times, p.times[p.lo:p.hi]...)
 		}
 	}
-	b.newest = newest(b.m.Spec, b.times)
+	b.newest = newestEventTime(b.m.Spec, b.times)
 	if len(b.parts) == 1 {
 		b.in = &b.shared
-		b.parts[0].view(b.in, &b.offsets)
+		b.parts[0].viewInputs(b.in, &b.offsets)
 		return nil
 	}
 	b.in = &b.own
 	b.in.Reset(b.parts[0].in.Fields, b.parts[0].in.Width)
 	for i := range b.parts {
-		b.parts[i].add(b.in)
+		b.parts[i].appendInputs(b.in)
 	}
 	return nil
 }
 
-// unpack builds b.rec from the batch's parts and drops the unusable rows. If the job has windowed aggregates, the
+// buildUsableRows builds b.rec from the batch's parts and drops the unusable rows. If the job has windowed aggregates, the
 // feature checks run later, once the aggregates are computed.
-func (b *batcher) unpack() (err error) {
+func (b *batcher) buildUsableRows() (err error) {
 	pieces := make([]tidemill.Batch, len(b.parts))
 	for i := range b.parts {
 		pieces[i] = b.parts[i].batch()
@@ -50,34 +50,34 @@ func (b *batcher) unpack() (err error) {
 			}
 		}
 	}
-	b.undecodable(pieces)
-	if b.rec, err = joined(pieces); err != nil {
+	b.markUndecodable(pieces)
+	if b.rec, err = joinBatches(pieces); err != nil {
 		return err
 	}
 	b.in = &b.own
 	if b.m.Memory == nil {
-		b.drop(b.m.Plan.Check(b.rec, true))
+		b.dropBadRows(b.m.Plan.Check(b.rec, true))
 	} else {
-		b.drop(b.m.Memory.Excluded(b.rec))
-		b.drop(b.m.Memory.Check(b.rec))
+		b.dropBadRows(b.m.Memory.Excluded(b.rec))
+		b.dropBadRows(b.m.Memory.Check(b.rec))
 	}
 	return nil
 }
 
-// separate detaches the batch from the precomputed inputs of its blocks and builds b.rec, so that rows can be removed.
-func (b *batcher) separate() (err error) {
+// detachFromBlocks detaches the batch from the precomputed inputs of its blocks and builds b.rec, so that rows can be removed.
+func (b *batcher) detachFromBlocks() (err error) {
 	if !b.made {
 		return nil
 	}
 	if b.rec == nil { // if the rows are already assembled, keep them, because they contain the windowed aggregates
-		if b.rec, err = record(b.parts); err != nil {
+		if b.rec, err = batchFromSlices(b.parts); err != nil {
 			return err
 		}
 	}
 	b.made = false
 	if b.in == &b.shared {
 		b.own.Reset(b.shared.Fields, b.shared.Width)
-		b.parts[0].add(&b.own)
+		b.parts[0].appendInputs(&b.own)
 		b.own.Keys = append(b.own.Keys, b.shared.Keys...)
 		b.in = &b.own
 	}
@@ -88,14 +88,14 @@ func (b *batcher) separate() (err error) {
 // time, so the buffers stay in the processor caches.
 var scratches = sync.Pool{New: func() any { return new(engine.Scratch) }}
 
-// identify computes the ids of the inputs and distributes them among the parameter servers.
-func (b *batcher) identify() error {
+// computeAndRouteIDs computes the ids of the inputs and distributes them among the parameter servers.
+func (b *batcher) computeAndRouteIDs() error {
 	if !b.made {
 		if err := b.m.Plan.Sparse(b.ws, b.in, b.rec, b.state); err != nil {
 			return err
 		}
 		if b.deriver != nil { // derived ids also depend on the numeric inputs
-			if err := b.numbers(); err != nil {
+			if err := b.fillNumbersAndLabels(); err != nil {
 				return err
 			}
 		}
@@ -107,7 +107,7 @@ func (b *batcher) identify() error {
 	scratch, _ := scratches.Get().(*engine.Scratch)
 	b.lookups = engine.Lookups(b.lookups, scratch, b.derived, b.m.Engine)
 	for t := range b.lookups {
-		scratch.Sort(&b.lookups[t], len(b.shards))
+		scratch.SortByShard(&b.lookups[t], len(b.shards))
 	}
 	scratches.Put(scratch)
 	b.sparse = true
@@ -117,16 +117,16 @@ func (b *batcher) identify() error {
 	return nil
 }
 
-// numbers fills in the numeric inputs and the labels.
-func (b *batcher) numbers() error {
-	if err := b.m.Plan.Numeric(b.ws, b.in, b.rec, b.state); err != nil {
+// fillNumbersAndLabels fills in the numeric inputs and the labels.
+func (b *batcher) fillNumbersAndLabels() error {
+	if err := b.m.Plan.FillDense(b.ws, b.in, b.rec, b.state); err != nil {
 		return err
 	}
 	return b.m.Plan.Labels(b.in, b.rec)
 }
 
-// keys fills in the key of each example, from which its random numbers are derived.
-func (b *batcher) keys() {
+// fillRandomKeys fills in the key of each example, from which its random numbers are derived.
+func (b *batcher) fillRandomKeys() {
 	b.in.Keys = b.in.Keys[:0]
 	if !b.m.Keyed() {
 		return

@@ -17,9 +17,9 @@ import (
 	"github.com/tidemill/tidemill/worker/core"
 )
 
-// loop trains one partition in one generation and under one shard map. It carries out the effects of its Core
+// trainingLoop trains one partition in one generation and under one shard map. It carries out the effects of its Core
 // (effects.go). A single goroutine owns all fields, unless their comments state otherwise.
-type loop struct {
+type trainingLoop struct {
 	w          *Worker
 	job        string
 	partition  int
@@ -38,7 +38,7 @@ type loop struct {
 	partitions int   // number of the job's partitions on this worker
 
 	core   *core.Core
-	calls  calls
+	calls  pendingEffects
 	peers  []tidemill.Member
 	ps     []wire.PS
 	remote bool           // at least one parameter server is in another process
@@ -49,12 +49,12 @@ type loop struct {
 	watch    *stopwatch // shared by the job's loops; nil in an Inline worker
 	activity activity
 
-	grants   grants        // grants queued by the link's goroutine
+	grants   grantQueue    // grants queued by the link's goroutine
 	relinked chan struct{} // signals that the link to the trainer was re-established; capacity 1
-	link     atomic.Pointer[link]
+	link     atomic.Pointer[trainerLink]
 
-	survey     *survey
-	in         *reading // the partition's reader; nil until the loop has opened it
+	survey     *topicInfoCache
+	in         *partitionReader // the partition's reader; nil until the loop has opened it
 	offers     []wire.Offer
 	upTo       int64 // offset after the last batch that was offered to the trainer
 	gotGrant   bool  // the trainer has sent this loop its first grant message
@@ -69,18 +69,18 @@ type loop struct {
 	trained    int // number of rows in the last computed batch
 }
 
-func newLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l *link, s *survey, log *mergedLog) *loop {
-	o := &loop{
+func newLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l *trainerLink, s *topicInfoCache, log *mergedLog) *trainingLoop {
+	o := &trainingLoop{
 		w: w, job: a.Job, partition: partition, generation: a.Generation, epoch: a.Partitions[partition].Epoch, routes: a.Routes(),
-		source: order.PartsOf(a).Partition(partition), final: -1, linger: a.Spec.Train.Linger, step: int64(a.Spec.Train.Batch), m: m,
-		grants: grants{wake: make(chan struct{}, 1)}, relinked: make(chan struct{}, 1), survey: s,
+		source: order.NewPartMap(a).Partition(partition), final: -1, linger: a.Spec.Train.Linger, step: int64(a.Spec.Train.Batch), m: m,
+		grants: grantQueue{wake: make(chan struct{}, 1)}, relinked: make(chan struct{}, 1), survey: s,
 	}
 	if o.source < 0 {
 		o.setLane(a, log)
 	} else {
 		o.setPartition(a)
 	}
-	o.end.Store(endOf(a, partition))
+	o.end.Store(partitionEndOffset(a, partition))
 	for _, p := range a.Partitions {
 		if p.Member == w.cfg.Member {
 			o.partitions++
@@ -100,7 +100,7 @@ func newLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l
 }
 
 // setPartition configures the loop to read one of the job's partitions.
-func (o *loop) setPartition(a *tidemill.Assignment) {
+func (o *trainingLoop) setPartition(a *tidemill.Assignment) {
 	t := &a.Spec.Train
 	o.origin = a.Origin(o.source)
 	o.first = o.origin.First
@@ -118,7 +118,7 @@ func (o *loop) setPartition(a *tidemill.Assignment) {
 }
 
 // setLane configures the loop to read its share of the merged log.
-func (o *loop) setLane(a *tidemill.Assignment, log *mergedLog) {
+func (o *trainingLoop) setLane(a *tidemill.Assignment, log *mergedLog) {
 	o.log, o.first = log, order.FirstRank(a)
 	if a.Spec.Train.End != nil {
 		o.final = order.EndRank(a)
@@ -127,17 +127,17 @@ func (o *loop) setLane(a *tidemill.Assignment, log *mergedLog) {
 
 // rank converts a lane's offset in the current batch to its position in the merged log. For a directly read partition
 // it returns the offset unchanged.
-func (o *loop) rank(offset int64) int64 {
+func (o *trainingLoop) rank(offset int64) int64 {
 	if o.log == nil {
 		return offset
 	}
 	return o.in.lane.rank(offset)
 }
 
-// endOf returns the offset at which the job stops reading a partition, or -1 if there is no end. It returns -1 for a
+// partitionEndOffset returns the offset at which the job stops reading a partition, or -1 if there is no end. It returns -1 for a
 // lane, which has no end of its own.
-func endOf(a *tidemill.Assignment, part int) int64 {
-	partition := order.PartsOf(a).Partition(part)
+func partitionEndOffset(a *tidemill.Assignment, part int) int64 {
+	partition := order.NewPartMap(a).Partition(part)
 	if partition < 0 {
 		return -1
 	}
@@ -150,26 +150,26 @@ func endOf(a *tidemill.Assignment, part int) int64 {
 	return -1
 }
 
-// use makes l the link for all further reports. Any goroutine may call it.
-func (o *loop) use(l *link) {
+// setLink makes l the link for all further reports. Any goroutine may call it.
+func (o *trainingLoop) setLink(l *trainerLink) {
 	if o.link.Swap(l) != l {
 		l.add(o)
-		o.linked()
+		o.notifyReconnected()
 	}
 }
 
-// linked notifies the loop that the trainer may have missed its reports, so that it reports again. Any goroutine may
+// notifyReconnected notifies the loop that the trainer may have missed its reports, so that it reports again. Any goroutine may
 // call it.
-func (o *loop) linked() {
+func (o *trainingLoop) notifyReconnected() {
 	select {
 	case o.relinked <- struct{}{}:
 	default:
 	}
 }
 
-// grants is an unbounded queue of grants; the trainer's window limits its size. Adding to it must not block. Otherwise
+// grantQueue is an unbounded queue of grants; the trainer's window limits its size. Adding to it must not block. Otherwise
 // a loop that waits for another partition of its round could keep the link from delivering that partition's grants.
-type grants struct {
+type grantQueue struct {
 	wake chan struct{} // signals that a grant was queued; capacity 1
 
 	mu    sync.Mutex
@@ -177,7 +177,7 @@ type grants struct {
 }
 
 // put queues a grant without blocking. The link's goroutine calls it.
-func (q *grants) put(g wire.Grant) {
+func (q *grantQueue) put(g wire.Grant) {
 	q.mu.Lock()
 	q.queue = append(q.queue, g)
 	q.mu.Unlock()
@@ -188,7 +188,7 @@ func (q *grants) put(g wire.Grant) {
 }
 
 // take removes and returns all queued grants.
-func (q *grants) take() []wire.Grant {
+func (q *grantQueue) take() []wire.Grant {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	all := q.queue
@@ -197,8 +197,8 @@ func (q *grants) take() []wire.Grant {
 }
 
 // open connects to the parameter servers, and opens the topic unless it is already open.
-func (o *loop) open(ctx context.Context) error {
-	return o.retrying(ctx, func() error {
+func (o *trainingLoop) open(ctx context.Context) error {
+	return o.retryTransient(ctx, func() error {
 		o.ps = o.ps[:0]
 		for _, m := range o.peers {
 			ps, err := o.w.cfg.PS(ctx, m)
@@ -208,7 +208,7 @@ func (o *loop) open(ctx context.Context) error {
 			o.ps = append(o.ps, ps)
 		}
 		if o.in == nil && o.log != nil {
-			o.in = &reading{}
+			o.in = &partitionReader{}
 		}
 		if o.in != nil {
 			return nil
@@ -227,7 +227,7 @@ func (o *loop) open(ctx context.Context) error {
 			topic.Close()
 			return err
 		}
-		o.in = &reading{topic: topic}
+		o.in = &partitionReader{topic: topic}
 		return nil
 	})
 }
@@ -244,8 +244,8 @@ func checkTopic(info *source.Info, identity string, partition int) error {
 	return nil
 }
 
-// retrying repeats try until it succeeds, fails with an error that is not transient, or ctx ends.
-func (o *loop) retrying(ctx context.Context, try func() error) error {
+// retryTransient repeats try until it succeeds, fails with an error that is not transient, or ctx ends.
+func (o *trainingLoop) retryTransient(ctx context.Context, try func() error) error {
 	for wait := (retry.Backoff{First: retryFirst, Most: retryMax}); ; {
 		err := try()
 		if !wire.Transient(err) || ctx.Err() != nil {
@@ -258,47 +258,47 @@ func (o *loop) retrying(ctx context.Context, try func() error) error {
 	}
 }
 
-func (o *loop) run(ctx context.Context) error {
+func (o *trainingLoop) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() {
 		cancel()
 		o.calls.wait()
-		o.turnTo(awaitsRows)
+		o.setActivity(awaitsRows)
 		o.leaveShared()
 	}()
 	if err := o.open(ctx); err != nil {
-		return o.fault(ctx, err)
+		return o.reportFatalError(ctx, err)
 	}
 	o.feed(&core.Event{Kind: core.Begin})
-	if err := o.drive(ctx); err != nil {
+	if err := o.runEffects(ctx); err != nil {
 		return err
 	}
 	if !o.joined {
 		return o.finalReport(ctx, nil)
 	}
-	if err := o.retrying(ctx, func() error { return o.begin(ctx) }); err != nil {
-		return o.fault(ctx, err)
+	if err := o.retryTransient(ctx, func() error { return o.seekToResumeOffset(ctx) }); err != nil {
+		return o.reportFatalError(ctx, err)
 	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		wait, err := o.offer()
+		wait, err := o.offerReadableBatches()
 		if err != nil {
-			return o.fault(ctx, err)
+			return o.reportFatalError(ctx, err)
 		}
 		o.reportChanges()
 		timer.Reset(wait)
-		o.turnTo(awaitsRows)
+		o.setActivity(awaitsRows)
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-o.grants.wake:
 			o.takeGrants()
-			err = o.drive(ctx)
+			err = o.runEffects(ctx)
 		case <-o.relinked:
 			o.report(true)
-		case p := <-o.in.rows.more():
-			o.in.rows.take(p)
+		case p := <-o.in.rows.resultChannel():
+			o.in.rows.addResult(p)
 		case <-timer.C:
 		}
 		if err != nil {
@@ -308,23 +308,23 @@ func (o *loop) run(ctx context.Context) error {
 }
 
 // leaveShared tells the job's other lanes on this worker not to wait for this one.
-func (o *loop) leaveShared() {
+func (o *trainingLoop) leaveShared() {
 	for _, s := range o.shared {
 		s.leave(o.partition)
 	}
 }
 
 // takeGrants passes the grants that have arrived to the core.
-func (o *loop) takeGrants() {
+func (o *trainingLoop) takeGrants() {
 	for _, g := range o.grants.take() {
-		if ev, ok := o.granted(g); ok {
+		if ev, ok := o.recordGrant(g); ok {
 			o.feed(&ev)
 		}
 	}
 }
 
-// granted records a grant message. If the message grants any batches, it returns the event for the core and true.
-func (o *loop) granted(g wire.Grant) (core.Event, bool) {
+// recordGrant records a grant message. If the message grants any batches, it returns the event for the core and true.
+func (o *trainingLoop) recordGrant(g wire.Grant) (core.Event, bool) {
 	o.gotGrant = true
 	if g.Next > o.upTo {
 		o.offers, o.upTo = o.offers[:0], g.Next
@@ -345,16 +345,16 @@ func (o *loop) granted(g wire.Grant) (core.Event, bool) {
 	}
 	if o.log != nil {
 		if err := o.in.lane.add(&g, o.core.Next()); err != nil {
-			o.in.rows.err = err // the next call of loop.offer returns this error
+			o.in.rows.err = err // the next call of trainingLoop.offerReadableBatches returns this error
 			return core.Event{}, false
 		}
 	}
 	return core.Event{Kind: core.Granted, Run: g.Run}, true
 }
 
-// offer adds the batches that can be read now to those that the loop offers to the trainer. It returns the time to wait
+// offerReadableBatches adds the batches that can be read now to those that the loop offers to the trainer. It returns the time to wait
 // before the next call.
-func (o *loop) offer() (time.Duration, error) {
+func (o *trainingLoop) offerReadableBatches() (time.Duration, error) {
 	const idle = 15 * time.Second // the interval can be long, because any new work wakes the loop
 	if !o.gotGrant {
 		return idle, nil
@@ -374,7 +374,7 @@ func (o *loop) offer() (time.Duration, error) {
 		if n <= 0 {
 			break
 		}
-		o.extend(wire.Offer{First: o.upTo, Step: size, Count: n})
+		o.extendOffers(wire.Offer{First: o.upTo, Step: size, Count: n})
 		o.pending = time.Time{}
 	}
 	rest := end - o.upTo
@@ -383,7 +383,7 @@ func (o *loop) offer() (time.Duration, error) {
 		return idle, nil
 	}
 	if bounded && end == last {
-		o.extend(wire.Offer{First: o.upTo, Step: rest, Count: 1})
+		o.extendOffers(wire.Offer{First: o.upTo, Step: rest, Count: 1})
 		return idle, nil
 	}
 	if o.pending.IsZero() {
@@ -394,20 +394,20 @@ func (o *loop) offer() (time.Duration, error) {
 	if left > 0 {
 		return left, nil
 	}
-	o.extend(wire.Offer{First: o.upTo, Step: rest, Count: 1})
+	o.extendOffers(wire.Offer{First: o.upTo, Step: rest, Count: 1})
 	o.pending = time.Time{}
 	return idle, nil
 }
 
 // nextBatches returns the size and the number of the batches that follow the offered ones.
-func (o *loop) nextBatches() (size, count int64) {
+func (o *trainingLoop) nextBatches() (size, count int64) {
 	if s := o.m.Spec; edition.AlignedBatches.In(s.Rules) {
 		return order.BatchesAt(&s.Train, o.upTo-o.first)
 	}
 	return o.m.Spec.Train.BatchesAt(o.upTo - o.first)
 }
 
-func (o *loop) extend(f wire.Offer) {
+func (o *trainingLoop) extendOffers(f wire.Offer) {
 	o.fresh = true
 	o.upTo = f.First + f.Step*f.Count
 	if n := len(o.offers); n > 0 {
@@ -420,13 +420,13 @@ func (o *loop) extend(f wire.Offer) {
 }
 
 // reportChanges sends a report to the trainer if anything has changed since the last one.
-func (o *loop) reportChanges() {
+func (o *trainingLoop) reportChanges() {
 	if o.fresh || o.core.Next() > o.reported {
 		o.report(false)
 	}
 }
 
-func (o *loop) report(joined bool) {
+func (o *trainingLoop) report(joined bool) {
 	o.fresh, o.unreported = false, 0
 	o.reported = o.core.Next()
 	r := &wire.Report{Joined: joined, Next: o.core.Next(), Acked: o.core.Next(), Offers: append([]wire.Offer(nil), o.offers...)}
@@ -437,13 +437,13 @@ func (o *loop) report(joined bool) {
 	o.send(r)
 }
 
-func (o *loop) send(r *wire.Report) {
+func (o *trainingLoop) send(r *wire.Report) {
 	r.Generation, r.Partition, r.Epoch, r.Routes = o.generation, o.partition, o.epoch, o.routes
 	o.link.Load().send(r)
 }
 
-// fault reports an error that ends the loop. The trainer fails the job, or rewinds it if the error is transient.
-func (o *loop) fault(ctx context.Context, err error) error {
+// reportFatalError reports an error that ends the loop. The trainer fails the job, or rewinds it if the error is transient.
+func (o *trainingLoop) reportFatalError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -457,9 +457,9 @@ func (o *loop) fault(ctx context.Context, err error) error {
 
 // finalReport sends the loop's final report, and repeats it on every new link until an assignment ends the loop. A
 // report without Torn or Fault is not sent.
-func (o *loop) finalReport(ctx context.Context, r *wire.Report) error {
+func (o *trainingLoop) finalReport(ctx context.Context, r *wire.Report) error {
 	o.leaveShared()
-	o.turnTo(awaitsRows)
+	o.setActivity(awaitsRows)
 	if r == nil {
 		r = &wire.Report{Torn: o.torn}
 	}

@@ -27,10 +27,10 @@ func (b *batcher) notFinite() ([]feature.BadRow, error) {
 		}
 	}
 	if len(at) == 0 {
-		if b.finite() {
+		if b.hasFiniteGradients() {
 			return nil, nil
 		}
-		if err := b.separate(); err != nil {
+		if err := b.detachFromBlocks(); err != nil {
 			return nil, err
 		}
 		params := make([]map[uint64]int, len(b.lookups)) // for each table, the position of each id among the pulled rows
@@ -41,7 +41,7 @@ func (b *batcher) notFinite() ([]feature.BadRow, error) {
 			}
 		}
 		var err error
-		at = poisoned(b.in.N, func(idx []int) bool {
+		at = findRowsToOmit(b.in.N, func(idx []int) bool {
 			ok, e := b.finiteWith(idx, params)
 			err = errors.Join(err, e)
 			return ok
@@ -50,7 +50,7 @@ func (b *batcher) notFinite() ([]feature.BadRow, error) {
 			return nil, err
 		}
 	}
-	if err := b.separate(); err != nil {
+	if err := b.detachFromBlocks(); err != nil {
 		return nil, err
 	}
 	bad := make([]feature.BadRow, len(at))
@@ -60,11 +60,11 @@ func (b *batcher) notFinite() ([]feature.BadRow, error) {
 	return bad, nil
 }
 
-// poisoned selects rows to omit from n rows, so that the predicate ok accepts the rest. The predicate must reject the
+// findRowsToOmit selects rows to omit from n rows, so that the predicate ok accepts the rest. The predicate must reject the
 // set of all rows and accept the empty set. Going through the rows in order, poisoned omits each row that makes the
 // predicate reject the rows kept so far. That is either a row that is bad by itself, or the row that makes a sum
 // overflow. Each omitted row costs about log n calls of the predicate.
-func poisoned(n int, ok func(idx []int) bool) []int {
+func findRowsToOmit(n int, ok func(idx []int) bool) []int {
 	kept := make([]int, n)
 	for i := range kept {
 		kept[i] = i
@@ -100,7 +100,7 @@ func (b *batcher) finiteWith(idx []int, pulled []map[uint64]int) (bool, error) {
 	defer rec.Release()
 	var in engine.Inputs
 	var scratch engine.Scratch
-	err = errors.Join(b.m.Plan.Sparse(b.ws, &in, rec, b.state), b.m.Plan.Numeric(b.ws, &in, rec, b.state), b.m.Plan.Labels(&in, rec))
+	err = errors.Join(b.m.Plan.Sparse(b.ws, &in, rec, b.state), b.m.Plan.FillDense(b.ws, &in, rec, b.state), b.m.Plan.Labels(&in, rec))
 	if err != nil {
 		return false, err
 	}
@@ -128,11 +128,11 @@ func (b *batcher) finiteWith(idx []int, pulled []map[uint64]int) (bool, error) {
 			return false, nil
 		}
 	}
-	return b.finite(), nil
+	return b.hasFiniteGradients(), nil
 }
 
-// finite reports whether all gradients in the result are finite.
-func (b *batcher) finite() bool {
+// hasFiniteGradients reports whether all gradients in the result are finite.
+func (b *batcher) hasFiniteGradients() bool {
 	level := kernel.Best()
 	for _, gs := range [][][]float32{b.result.RowGrads, b.result.DenseGrads} {
 		for _, g := range gs {

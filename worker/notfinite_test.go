@@ -33,7 +33,7 @@ func TestPoisoned(t *testing.T) {
 			}
 			return sum <= limit
 		}
-		out := poisoned(n, fine)
+		out := findRowsToOmit(n, fine)
 		if !slices.IsSorted(out) {
 			t.Fatalf("left out: %v", out)
 		}
@@ -58,7 +58,7 @@ func TestPoisoned(t *testing.T) {
 		if most := 1 + (len(out)+1)*9; calls > most {
 			t.Fatalf("%d calls for %d rows, %d of them left out", calls, n, len(out))
 		}
-		if again := poisoned(n, fine); !slices.Equal(again, out) {
+		if again := findRowsToOmit(n, fine); !slices.Equal(again, out) {
 			t.Fatalf("first %v, then %v", out, again)
 		}
 	})

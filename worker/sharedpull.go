@@ -20,15 +20,15 @@ type sharedCalls struct {
 	shards int
 
 	mu     sync.Mutex
-	newest map[int]lanePull    // each lane's newest pull
-	open   map[turn]*pullGroup // groups that are still waiting for lanes
+	newest map[int]lanePull       // each lane's newest pull
+	open   map[pullKey]*pullGroup // groups that are still waiting for lanes
 	free   []*pullGroup
 	pushes map[int64]*pushGroup // groups that are still waiting for lanes, by round
 	single bool                 // the server does not take groups of pushes
 }
 
-// turn identifies the first or a later pull of a round.
-type turn struct {
+// pullKey identifies the first or a later pull of a round.
+type pullKey struct {
 	round int64
 	again bool
 }
@@ -40,7 +40,7 @@ type lanePull struct {
 
 // pullGroup is a set of pulls that are sent as one request.
 type pullGroup struct {
-	turn    turn
+	turn    pullKey
 	awaited []int         // lanes that have yet to join
 	users   int           // number of members that have not yet copied their rows
 	full    chan struct{} // closed when no more lanes can join
@@ -60,7 +60,7 @@ func newSharedCalls(a *tidemill.Assignment, member string) []*sharedCalls {
 	pulls := make([]*sharedCalls, len(servers))
 	for i, id := range servers {
 		if a.Spec.Train.Staleness == 0 && id != member {
-			pulls[i] = &sharedCalls{shards: len(a.Shards), newest: map[int]lanePull{}, open: map[turn]*pullGroup{}, pushes: map[int64]*pushGroup{}}
+			pulls[i] = &sharedCalls{shards: len(a.Shards), newest: map[int]lanePull{}, open: map[pullKey]*pullGroup{}, pushes: map[int64]*pushGroup{}}
 		}
 	}
 	return pulls
@@ -100,7 +100,7 @@ func (s *sharedCalls) join(lanes []int, req *wire.PullRequest) (g *pullGroup, st
 	defer s.mu.Unlock()
 	last, known := s.newest[req.Partition]
 	now := lanePull{req.Round, req.Bare || req.Apart}
-	at := turn{req.Round, known && last.round == req.Round && !now.partial}
+	at := pullKey{req.Round, known && last.round == req.Round && !now.partial}
 	s.newest[req.Partition] = now
 	s.expectPush(req.Round, req.Partition)
 	if g = s.open[at]; g == nil {
@@ -132,7 +132,7 @@ func (s *sharedCalls) join(lanes []int, req *wire.PullRequest) (g *pullGroup, st
 }
 
 // newGroup opens an empty group for the round of req. The caller holds mu.
-func (s *sharedCalls) newGroup(at turn, req *wire.PullRequest, awaited []int) (g *pullGroup) {
+func (s *sharedCalls) newGroup(at pullKey, req *wire.PullRequest, awaited []int) (g *pullGroup) {
 	if n := len(s.free); n > 0 {
 		g, s.free = s.free[n-1], s.free[:n-1]
 	} else {
@@ -186,7 +186,7 @@ func (s *sharedCalls) send(ctx context.Context, ps wire.PS, g *pullGroup) {
 	scratch, _ := scratches.Get().(*engine.Scratch)
 	for t, ids := range g.ids {
 		engine.BuildLookup(&g.lookups[t], scratch, &engine.Inputs{Fields: 1, IDs: ids}, func(int) bool { return true })
-		scratch.Sort(&g.lookups[t], s.shards)
+		scratch.SortByShard(&g.lookups[t], s.shards)
 		g.request.IDs[t] = g.lookups[t].Unique
 	}
 	scratches.Put(scratch)
@@ -205,7 +205,7 @@ func (g *pullGroup) copyTo(into *wire.PullReply, req *wire.PullRequest, starts [
 		rows := g.reply.Rows[t]
 		dim := len(rows) / max(1, len(g.lookups[t].Unique))
 		into.Rows[t] = engine.Sized(into.Rows[t], len(ids)*dim)
-		pick(into.Rows[t], rows, g.lookups[t].Index[starts[t]:][:len(ids)], dim)
+		copyRowsAt(into.Rows[t], rows, g.lookups[t].Index[starts[t]:][:len(ids)], dim)
 	}
 	blocks := g.reply.Blocks
 	if req.Apart {
@@ -218,8 +218,8 @@ func (g *pullGroup) copyTo(into *wire.PullReply, req *wire.PullRequest, starts [
 	}
 }
 
-// pick copies the rows of src at the given positions to dst.
-func pick(dst, src []float32, at []int32, dim int) {
+// copyRowsAt copies the rows of src at the given positions to dst.
+func copyRowsAt(dst, src []float32, at []int32, dim int) {
 	if dim == 1 {
 		for i, k := range at {
 			dst[i] = src[k]

@@ -126,9 +126,9 @@ func TestStopwatch(t *testing.T) {
 		{300 * time.Millisecond, computes, awaitsRows}, {200 * time.Millisecond, awaitsServers, awaitsRows},
 	} {
 		now = now.Add(step.after)
-		s.change(step.from, step.to, now)
+		s.switchActivity(step.from, step.to, now)
 	}
-	if got, want := s.spent(), (wire.Spent{Computing: 300 * time.Millisecond, OnServers: 200 * time.Millisecond, OnRows: longestIdle}); got != want {
+	if got, want := s.spent(), (wire.WorkerTimes{Computing: 300 * time.Millisecond, OnServers: 200 * time.Millisecond, OnRows: longestIdle}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

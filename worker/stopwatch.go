@@ -33,8 +33,8 @@ type stopwatch struct {
 	sums  [activities]time.Duration
 }
 
-// change records that a loop has ended one activity and begun another.
-func (s *stopwatch) change(from, to activity, now time.Time) {
+// switchActivity records that a loop has ended one activity and begun another.
+func (s *stopwatch) switchActivity(from, to activity, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	took := max(0, now.Sub(s.since))
@@ -57,17 +57,17 @@ func (s *stopwatch) change(from, to activity, now time.Time) {
 }
 
 // spent returns the recent sums.
-func (s *stopwatch) spent() wire.Spent {
+func (s *stopwatch) spent() wire.WorkerTimes {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return wire.Spent{Computing: s.sums[computes], OnServers: s.sums[awaitsServers], OnRows: s.sums[awaitsRows]}
+	return wire.WorkerTimes{Computing: s.sums[computes], OnServers: s.sums[awaitsServers], OnRows: s.sums[awaitsRows]}
 }
 
-// turnTo records the loop's next activity.
-func (o *loop) turnTo(next activity) {
+// setActivity records the loop's next activity.
+func (o *trainingLoop) setActivity(next activity) {
 	if o.watch != nil && next != o.activity {
-		o.watch.change(o.activity, next, time.Now())
+		o.watch.switchActivity(o.activity, next, time.Now())
 		o.activity = next
 	}
 }

@@ -64,8 +64,8 @@ type Events struct {
 type Worker struct {
 	cfg   Config
 	slots chan struct{}
-	gpus  chan struct{} // semaphore that limits the number of batches computed on GPUs at a time
-	cores *engine.Cores // processor cores shared by all slots
+	gpus  chan struct{}      // semaphore that limits the number of batches computed on GPUs at a time
+	cores *engine.CoreBudget // processor cores shared by all slots
 }
 
 // gpuSlots is the number of batches in flight on each GPU. While one batch is computed, the next is copied to the GPU
@@ -113,7 +113,7 @@ func (w *Worker) Run(ctx context.Context, assignments <-chan tidemill.Assignment
 				continue
 			}
 			if j == nil {
-				j = &job{w: w, loops: map[int]*running{}}
+				j = &job{w: w, loops: map[int]*runningLoop{}}
 				jobs[a.Job] = j
 			}
 			delete(later, a.Job)
@@ -136,35 +136,35 @@ type job struct {
 	seq   uint64
 	model *model.Model
 	spec  string // hash of the spec from which the model was compiled
-	link  *link
+	link  *trainerLink
 	log   *mergedLog // merged log that the lanes read; nil if the job has no lanes
 	// combined calls, indexed by parameter server; the loops share them, since all have the same generation and shard
 	// map
 	shared   []*sharedCalls
 	watch    stopwatch
-	loops    map[int]*running
+	loops    map[int]*runningLoop
 	warnedAt time.Time // time of the last warning that the job waits for a graph file
 }
 
-// running is a started loop and the means to stop it.
-type running struct {
+// runningLoop is a started loop and the means to stop it.
+type runningLoop struct {
 	owner      tidemill.Owner
 	generation uint64
 	routes     uint64
-	loop       *loop
+	loop       *trainingLoop
 	cancel     context.CancelFunc
 	done       chan struct{}
 }
 
 // stop ends the loop and returns its reader, or nil if it had none.
-func (r *running) stop() *reading {
+func (r *runningLoop) stop() *partitionReader {
 	r.cancel()
 	<-r.done
 	return r.loop.in
 }
 
 func (j *job) stop() {
-	end(slices.Collect(maps.Values(j.loops)))
+	stopLoops(slices.Collect(maps.Values(j.loops)))
 	clear(j.loops)
 	j.log.close()
 	j.log = nil
@@ -174,9 +174,9 @@ func (j *job) stop() {
 	}
 }
 
-// end stops loops and closes their readers. It does so concurrently, because closing a reader takes a request to the
+// stopLoops stops loops and closes their readers. It does so concurrently, because closing a reader takes a request to the
 // stream.
-func end(loops []*running) {
+func stopLoops(loops []*runningLoop) {
 	var all sync.WaitGroup
 	for _, r := range loops {
 		all.Go(func() { r.stop().close() })
@@ -192,14 +192,14 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 	}
 	j.seq = a.Seq
 	log := j.w.cfg.Logger.With("job", a.Job)
-	kept := map[int]*reading{}
+	kept := map[int]*partitionReader{}
 	defer func() {
 		for _, in := range kept {
 			in.close()
 		}
 	}()
 	routes := a.Routes()
-	var over []*running
+	var over []*runningLoop
 	for p, r := range j.loops {
 		switch {
 		case p >= len(a.Partitions) || a.Partitions[p] != r.owner || a.Generation != r.generation:
@@ -212,10 +212,10 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 		}
 		delete(j.loops, p)
 	}
-	end(over)
+	stopLoops(over)
 	// Close the merged log if the generation has changed or the topic has new partitions. In both cases all lanes have
 	// new epochs, so none still reads the old log.
-	if g := j.log; g != nil && (g.generation != a.Generation || len(g.parts.Topic) != len(order.PartsOf(&a).Topic)) {
+	if g := j.log; g != nil && (g.generation != a.Generation || len(g.parts.Topic) != len(order.NewPartMap(&a).Topic)) {
 		g.close()
 		j.log = nil
 	}
@@ -263,7 +263,7 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 			continue
 		}
 		lctx, cancel := context.WithCancel(ctx)
-		r := &running{owner: o, generation: a.Generation, routes: routes, cancel: cancel, done: make(chan struct{})}
+		r := &runningLoop{owner: o, generation: a.Generation, routes: routes, cancel: cancel, done: make(chan struct{})}
 		r.loop = newLoop(j.w, &a, p, j.model, j.link, survey, j.log)
 		r.loop.in, r.loop.shared, r.loop.watch = kept[p], j.shared, &j.watch
 		delete(kept, p)
@@ -280,16 +280,16 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 	}
 	// Loops that keep running may have a new link to the trainer, or a new end offset.
 	for p, r := range j.loops {
-		r.loop.use(j.link)
-		if end := endOf(&a, p); r.loop.end.Swap(end) != end {
-			r.loop.linked()
+		r.loop.setLink(j.link)
+		if end := partitionEndOffset(&a, p); r.loop.end.Swap(end) != end {
+			r.loop.notifyReconnected()
 		}
 	}
 	return true
 }
 
-// link is the connection to the leading trainer. It reconnects whenever the connection breaks.
-type link struct {
+// trainerLink is the connection to the leading trainer. It reconnects whenever the connection breaks.
+type trainerLink struct {
 	w      *Worker
 	job    string
 	leader tidemill.Member
@@ -298,12 +298,12 @@ type link struct {
 
 	mu    sync.Mutex
 	conn  wire.Link // current connection; nil while disconnected
-	loops map[int]*loop
+	loops map[int]*trainingLoop
 }
 
-func newLink(ctx context.Context, w *Worker, job string, leader tidemill.Member) *link {
+func newLink(ctx context.Context, w *Worker, job string, leader tidemill.Member) *trainerLink {
 	ctx, cancel := context.WithCancel(ctx)
-	l := &link{w: w, job: job, leader: leader, cancel: cancel, done: make(chan struct{}), loops: map[int]*loop{}}
+	l := &trainerLink{w: w, job: job, leader: leader, cancel: cancel, done: make(chan struct{}), loops: map[int]*trainingLoop{}}
 	go func() {
 		defer close(l.done)
 		l.run(ctx)
@@ -311,18 +311,18 @@ func newLink(ctx context.Context, w *Worker, job string, leader tidemill.Member)
 	return l
 }
 
-func (l *link) stop() {
+func (l *trainerLink) stop() {
 	l.cancel()
 	<-l.done
 }
 
-func (l *link) add(o *loop) {
+func (l *trainerLink) add(o *trainingLoop) {
 	l.mu.Lock()
 	l.loops[o.partition] = o
 	l.mu.Unlock()
 }
 
-func (l *link) remove(o *loop) {
+func (l *trainerLink) remove(o *trainingLoop) {
 	l.mu.Lock()
 	if l.loops[o.partition] == o {
 		delete(l.loops, o.partition)
@@ -335,7 +335,7 @@ const (
 	retryMax   = time.Second
 )
 
-func (l *link) run(ctx context.Context) {
+func (l *trainerLink) run(ctx context.Context) {
 	wait := retry.Backoff{First: retryFirst, Most: retryMax}
 	for ctx.Err() == nil {
 		conn, err := l.connect(ctx)
@@ -350,7 +350,7 @@ func (l *link) run(ctx context.Context) {
 		l.mu.Lock()
 		l.conn = conn
 		for _, o := range l.loops {
-			o.linked()
+			o.notifyReconnected()
 		}
 		l.mu.Unlock()
 		for {
@@ -375,7 +375,7 @@ func (l *link) run(ctx context.Context) {
 	}
 }
 
-func (l *link) connect(ctx context.Context) (wire.Link, error) {
+func (l *trainerLink) connect(ctx context.Context) (wire.Link, error) {
 	c, err := l.w.cfg.Trainer(ctx, l.leader)
 	if err != nil {
 		return nil, err
@@ -385,7 +385,7 @@ func (l *link) connect(ctx context.Context) (wire.Link, error) {
 
 // send delivers a report, or drops it while the link is disconnected. The loop reports its full state again after a
 // reconnect.
-func (l *link) send(r *wire.Report) {
+func (l *trainerLink) send(r *wire.Report) {
 	l.mu.Lock()
 	conn := l.conn
 	l.mu.Unlock()

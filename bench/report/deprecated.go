@@ -26,9 +26,9 @@ func Text(w io.Writer, r *Report) error {
 		fmt.Fprintf(t, "  %s", name)
 		for _, u := range x.units() {
 			v := r.Values(name, u)
-			fmt.Fprintf(t, "\t%s %s", short(Median(v)), u)
+			fmt.Fprintf(t, "\t%s %s", formatWithSuffix(Median(v)), u)
 			if len(v) > 1 {
-				fmt.Fprintf(t, " (%s–%s)", short(Quantile(v, 0)), short(Quantile(v, 1)))
+				fmt.Fprintf(t, " (%s–%s)", formatWithSuffix(Quantile(v, 0)), formatWithSuffix(Quantile(v, 1)))
 			}
 		}
 		fmt.Fprintln(t)

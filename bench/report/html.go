@@ -89,9 +89,9 @@ func writeTable(b *strings.Builder, r *Report) {
 			case 0:
 				b.WriteString("<td></td>")
 			case 1:
-				fmt.Fprintf(b, "<td>%s</td>", short(v[0]))
+				fmt.Fprintf(b, "<td>%s</td>", formatWithSuffix(v[0]))
 			default:
-				fmt.Fprintf(b, "<td title=\"%s to %s, %d times\">%s</td>", short(Quantile(v, 0)), short(Quantile(v, 1)), len(v), short(Median(v)))
+				fmt.Fprintf(b, "<td title=\"%s to %s, %d times\">%s</td>", formatWithSuffix(Quantile(v, 0)), formatWithSuffix(Quantile(v, 1)), len(v), formatWithSuffix(Median(v)))
 			}
 		}
 		b.WriteString("</tr>\n")

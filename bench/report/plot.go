@@ -52,7 +52,7 @@ func (p *Plot) svg() string {
 			highY, lowY = max(highY, y), min(lowY, y)
 			points++
 			if len(p.Categories) == 0 {
-				lowX, highX = min(lowX, p.at(s.X[i])), max(highX, p.at(s.X[i]))
+				lowX, highX = min(lowX, p.scaleX(s.X[i])), max(highX, p.scaleX(s.X[i]))
 			}
 		}
 	}
@@ -60,7 +60,7 @@ func (p *Plot) svg() string {
 		return ""
 	}
 	if len(p.Categories) == 0 {
-		lowY = p.floor(highY)
+		lowY = p.minY(highY)
 	}
 	step := niceStep((highY - lowY) / 5)
 	highY = math.Ceil(highY/step) * step
@@ -72,36 +72,36 @@ func (p *Plot) svg() string {
 		lowX, highX = lowX-1, highX+1
 	}
 	y := func(v float64) float64 { return topMargin + plotAreaHigh*(1-(v-lowY)/(highY-lowY)) }
-	x := func(v float64) float64 { return leftMargin + plotArea*(p.at(v)-lowX)/(highX-lowX) }
+	x := func(v float64) float64 { return leftMargin + plotArea*(p.scaleX(v)-lowX)/(highX-lowX) }
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg viewBox="0 0 %g %g" role="img" aria-label="%s">`, plotWidth, plotHeight, html.EscapeString(p.Title))
 	for i := 0; lowY+float64(i)*step <= highY+step/2; i++ {
 		v := lowY + float64(i)*step
 		fmt.Fprintf(&b, `<line class="grid" x1="%g" x2="%g" y1="%.1f" y2="%.1f"/>`, leftMargin, plotWidth-rightMargin, y(v), y(v))
-		fmt.Fprintf(&b, `<text x="%g" y="%.1f" text-anchor="end">%s</text>`, leftMargin-6, y(v)+4, short(v))
+		fmt.Fprintf(&b, `<text x="%g" y="%.1f" text-anchor="end">%s</text>`, leftMargin-6, y(v)+4, formatWithSuffix(v))
 	}
 	fmt.Fprintf(&b, `<text transform="translate(14 %.1f) rotate(-90)" text-anchor="middle">%s</text>`, topMargin+plotAreaHigh/2, html.EscapeString(p.YLabel))
 	fmt.Fprintf(&b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, leftMargin+plotArea/2, plotHeight-6, html.EscapeString(p.XLabel))
 	if len(p.Categories) > 0 {
-		p.bars(&b, y, lowY)
+		p.drawBars(&b, y, lowY)
 	} else {
-		p.lines(&b, x, y)
+		p.drawLines(&b, x, y)
 	}
 	b.WriteString("</svg>")
 	return b.String()
 }
 
-// at maps an X value to its linear or logarithmic axis coordinate.
-func (p *Plot) at(v float64) float64 {
+// scaleX maps an X value to its linear or logarithmic axis coordinate.
+func (p *Plot) scaleX(v float64) float64 {
 	if p.LogX {
 		return math.Log(v)
 	}
 	return v
 }
 
-// floor returns the lower end of a line plot's Y axis. It is normally 0, but is raised if the values are too close
+// minY returns the lower end of a line plot's Y axis. It is normally 0, but is raised if the values are too close
 // together to be distinguished otherwise.
-func (p *Plot) floor(high float64) float64 {
+func (p *Plot) minY(high float64) float64 {
 	low := high
 	for _, s := range p.Series {
 		for _, v := range s.Y {
@@ -114,7 +114,7 @@ func (p *Plot) floor(high float64) float64 {
 	return min(0, low)
 }
 
-func (p *Plot) bars(b *strings.Builder, y func(float64) float64, low float64) {
+func (p *Plot) drawBars(b *strings.Builder, y func(float64) float64, low float64) {
 	slot := plotArea / float64(len(p.Categories))
 	width := slot * barCategoryWidth / float64(max(1, len(p.Series)))
 	for c, name := range p.Categories {
@@ -126,7 +126,7 @@ func (p *Plot) bars(b *strings.Builder, y func(float64) float64, low float64) {
 			top, bottom := y(max(s.Y[c], max(0, low))), y(min(s.Y[c], max(0, low)))
 			fmt.Fprintf(b, `<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"><title>%s %s: %s</title></rect>`,
 				left+width*float64(i), top, max(1, width-1), max(0, bottom-top), colours[i%len(colours)],
-				html.EscapeString(s.Name), html.EscapeString(name), short(s.Y[c]))
+				html.EscapeString(s.Name), html.EscapeString(name), formatWithSuffix(s.Y[c]))
 		}
 		if r := []rune(name); len(r) > categoryTextAtMost {
 			name = string(r[:categoryTextAtMost-1]) + "…"
@@ -135,7 +135,7 @@ func (p *Plot) bars(b *strings.Builder, y func(float64) float64, low float64) {
 	}
 }
 
-func (p *Plot) lines(b *strings.Builder, x, y func(float64) float64) {
+func (p *Plot) drawLines(b *strings.Builder, x, y func(float64) float64) {
 	var marks []float64
 	for i, s := range p.Series {
 		colour := colours[i%len(colours)]
@@ -152,13 +152,13 @@ func (p *Plot) lines(b *strings.Builder, x, y func(float64) float64) {
 		}
 		for j := range s.Y {
 			fmt.Fprintf(b, `<circle cx="%.1f" cy="%.1f" r="%g" fill="%s"><title>%s %s: %s</title></circle>`,
-				x(s.X[j]), y(s.Y[j]), pointRadius, colour, html.EscapeString(s.Name), short(s.X[j]), short(s.Y[j]))
+				x(s.X[j]), y(s.Y[j]), pointRadius, colour, html.EscapeString(s.Name), formatWithSuffix(s.X[j]), formatWithSuffix(s.Y[j]))
 		}
 	}
 	slices.Sort(marks)
 	every := (len(marks) + labelledPointsAtMost - 1) / labelledPointsAtMost
 	for i := 0; i < len(marks); i += every {
-		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, x(marks[i]), plotHeight-bottomMargin+16, short(marks[i]))
+		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, x(marks[i]), plotHeight-bottomMargin+16, formatWithSuffix(marks[i]))
 	}
 }
 
@@ -176,8 +176,8 @@ func niceStep(v float64) float64 {
 	return 10 * power
 }
 
-// short formats a number with about four digits and a suffix of k, M or G.
-func short(v float64) string {
+// formatWithSuffix formats a number with about four digits and a suffix of k, M or G.
+func formatWithSuffix(v float64) string {
 	for _, u := range []struct {
 		over float64
 		name string

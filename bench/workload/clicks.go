@@ -76,10 +76,12 @@ func uniform(key uint64, n int) float64 {
 	return float64(tidemill.Mix(key+uint64(n)*0x9e3779b97f4a7c15)>>11) / (1 << 53)
 }
 
-// effect returns the fixed effect of a column's value. Effects are roughly normal, with standard deviation 1.
-func (c *Clicks) effect(kind, field, rank int) float64 { return effect(c.Seed, kind, field, rank) }
+// valueEffect returns the fixed effect of a column's value. Effects are roughly normal, with standard deviation 1.
+func (c *Clicks) valueEffect(kind, field, rank int) float64 {
+	return hashedEffect(c.Seed, kind, field, rank)
+}
 
-func effect(seed uint64, kind, field, rank int) float64 {
+func hashedEffect(seed uint64, kind, field, rank int) float64 {
 	h := tidemill.Mix(tidemill.Mix(seed+uint64(kind)<<32+uint64(field)) ^ uint64(rank)*0xd6e8feb86659fd93)
 	// The sum of four uniform numbers of 16 bits has variance 1/3.
 	sum := float64(h&0xffff) + float64(h>>16&0xffff) + float64(h>>32&0xffff) + float64(h>>48)
@@ -107,7 +109,7 @@ func (c *Clicks) Row(row int64, dst *Click) {
 		// The counts are log-normal, like real counts of clicks and impressions.
 		z := (uniform(key, 200+i) + uniform(key, 300+i) + uniform(key, 400+i) - 1.5) * 2
 		dst.Numbers[i] = int64(kernel.Exp(1 + 0.3*float64(i) + z))
-		score += 0.16 * z * c.effect(linear, 1000+i, 0)
+		score += 0.16 * z * c.valueEffect(linear, 1000+i, 0)
 	}
 	period := c.Period
 	if period == 0 {
@@ -123,9 +125,9 @@ func (c *Clicks) Row(row int64, dst *Click) {
 		}
 		rank := min(n-1, int(kernel.Exp(uniform(key, j)*kernel.Log(float64(n)+1)))-1)
 		dst.Ranks[j] = rank
-		e := still * c.effect(linear, j, rank)
+		e := still * c.valueEffect(linear, j, rank)
 		if c.Drift > 0 {
-			e += c.Drift * (cos*c.effect(linear, j+100, rank) + sin*c.effect(turned, j, rank))
+			e += c.Drift * (cos*c.valueEffect(linear, j+100, rank) + sin*c.valueEffect(turned, j, rank))
 		}
 		score += 0.27 * e
 	}
@@ -135,7 +137,7 @@ func (c *Clicks) Row(row int64, dst *Click) {
 			continue
 		}
 		for d := range dimensions {
-			score += 0.2 * c.effect(latent+d, p[0], a) * c.effect(latent+d, p[1], b)
+			score += 0.2 * c.valueEffect(latent+d, p[0], a) * c.valueEffect(latent+d, p[1], b)
 		}
 	}
 	dst.Probability = 1 / (1 + kernel.Exp(-score))
@@ -145,11 +147,11 @@ func (c *Clicks) Row(row int64, dst *Click) {
 // Value returns the text of the value with the given rank in a categorical column.
 func (c *Clicks) Value(category, rank int) string {
 	var b [8]byte
-	c.value(&b, category, rank)
+	c.encodeCategory(&b, category, rank)
 	return string(b[:])
 }
 
-func (c *Clicks) value(dst *[8]byte, category, rank int) {
+func (c *Clicks) encodeCategory(dst *[8]byte, category, rank int) {
 	var raw [4]byte
 	binary.BigEndian.PutUint32(raw[:], uint32(tidemill.Mix(c.Seed^uint64(category+1)<<40^uint64(rank))))
 	hex.Encode(dst[:], raw[:])
@@ -184,7 +186,7 @@ func (c *Clicks) Batch(first int64, n int) arrow.RecordBatch {
 				f.AppendNull()
 				continue
 			}
-			c.value(&text, j, r)
+			c.encodeCategory(&text, j, r)
 			f.BinaryBuilder.Append(text[:])
 		}
 	}

@@ -54,9 +54,9 @@ func (g *Ratings) Row(row int64) Rating {
 		return min(count-1, int(kernel.Exp(uniform(key, n)*kernel.Log(float64(count)+1)))-1)
 	}
 	user, item := zipf(0, users), zipf(1, items)
-	score := 3.5 + 0.4*effect(g.Seed, 1, 0, user) + 0.5*effect(g.Seed, 1, 1, item)
+	score := 3.5 + 0.4*hashedEffect(g.Seed, 1, 0, user) + 0.5*hashedEffect(g.Seed, 1, 1, item)
 	for d := range tastes {
-		score += 0.25 * effect(g.Seed, 2+d, 0, user) * effect(g.Seed, 2+d, 1, item)
+		score += 0.25 * hashedEffect(g.Seed, 2+d, 0, user) * hashedEffect(g.Seed, 2+d, 1, item)
 	}
 	noise := (uniform(key, 2) + uniform(key, 3) + uniform(key, 4) - 1.5) * 2 // this sum has standard deviation 1
 	score += RatingNoise * noise

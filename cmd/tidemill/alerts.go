@@ -24,7 +24,7 @@ func showReasons(w io.Writer, reasons []progress.ReasonCount) {
 }
 
 // showAlerts prints a job's rate of alerts and their commonest reasons, as rows of its status.
-func showAlerts(row func(name, format string, args ...any), a *progress.Alerts) {
+func showAlerts(row func(name, format string, args ...any), a *progress.AlertSummary) {
 	const shown = 3
 	row("alerts", "%s", a)
 	var reasons []string
@@ -40,10 +40,10 @@ func showAlerts(row func(name, format string, args ...any), a *progress.Alerts) 
 func showUnusual(w io.Writer, r *learn.Result) {
 	a := r.Alerts
 	fmt.Fprintf(w, "\n%s: %s rows, %s alerts (%s; the budget is %s)\n",
-		r.Model, display.Count(a.Rows), display.Count(a.Alerts), progress.OneIn(a.Rate()), progress.OneIn(a.Budget.Share()))
+		r.Model, display.Count(a.Rows), display.Count(a.Alerts), progress.FormatAlertRate(a.Rate()), progress.FormatAlertRate(a.Budget.Share()))
 	var lines [][]string
 	for _, u := range r.Unusual {
-		lines = append(lines, []string{display.Count(u.Row), fmt.Sprintf("%.1f", u.Score), progress.OneIn(u.Tail), u.Why})
+		lines = append(lines, []string{display.Count(u.Row), fmt.Sprintf("%.1f", u.Score), progress.FormatAlertRate(u.Tail), u.Why})
 	}
 	display.Table(w, "ROW SCORE AS-UNUSUAL WHY", lines)
 	if r.Output != "" {

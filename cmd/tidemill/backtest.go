@@ -51,7 +51,7 @@ of all rows (70%). See docs/guide/backtest.md.`,
 		Example: `  tidemill backtest fraud deeper.yaml --from 2026-05-01 --until 2026-06-01
   tidemill backtest job.yaml model.txt payments.csv --from 70% --delay 7d --html backtest.html
   tidemill backtest chargebacks.sql payments.csv --labels chargebacks.csv`,
-		Args: args(1, -1, "JOB"),
+		Args: argCountValidator(1, -1, "JOB"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			cfg, err := f.config()
 			if err != nil {
@@ -83,7 +83,7 @@ of all rows (70%). See docs/guide/backtest.md.`,
 	fl.StringVar(&in.Import.Label, "label", "", "column that model files predict, if no JOB is a job")
 	fl.StringSliceVar(&in.Import.Columns, "columns", nil, "input columns in order, for model files that do not name them")
 	fl.StringVar(&in.Import.Positive, "positive", "", "class in the model files that corresponds to the positive label (default: the class of the same name)")
-	group(cmd, inputGroup, "format")
+	groupFlags(cmd, inputGroup, "format")
 	return cmd
 }
 
@@ -142,9 +142,9 @@ func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) er
 			return err
 		}
 	}
-	return a.result(r, func(w io.Writer) {
+	return a.printResult(r, func(w io.Writer) {
 		for _, line := range r.Summary() {
-			display.Paragraph(w, "", display.Cell(line))
+			display.Paragraph(w, "", display.EscapeCell(line))
 		}
 		for _, t := range r.Tables() {
 			fmt.Fprintf(w, "\n%s\n", t.Title)
@@ -152,13 +152,13 @@ func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) er
 			for i, row := range rows {
 				rows[i] = append([]string{"  " + row[0]}, row[1:]...)
 			}
-			display.Grid(w, rows[0], rows[1:])
+			display.PrintTable(w, rows[0], rows[1:])
 		}
 		if len(r.Notes) > 0 {
 			fmt.Fprintln(w)
 		}
 		for _, note := range r.Notes {
-			display.Paragraph(w, "note: ", display.Cell(note))
+			display.Paragraph(w, "note: ", display.EscapeCell(note))
 		}
 		if page != "" {
 			fmt.Fprintf(w, "\nThe charts are in %s.\n", page)

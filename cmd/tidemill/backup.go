@@ -27,7 +27,7 @@ tidemill restore creates a data directory from a backup. The node named by --ser
 must host the object store (role stream); otherwise name the store with --store.`,
 		Example: `  tidemill backup /mnt/backup/tidemill
   tidemill backup 's3://backups/tidemill?region=eu-central-1' --server 10.0.0.5:7947 --stream-url nats://10.0.0.5:4222`,
-		Args: args(1, 1, "PLACE"),
+		Args: argCountValidator(1, 1, "PLACE"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			t, err := backupctl.Take(cmd.Context(), backupctl.TakeOptions{Place: given[0], Target: p, StreamURL: stream, StoreURL: store})
 			if err != nil {
@@ -36,7 +36,7 @@ must host the object store (role stream); otherwise name the store with --store.
 			if t.NotHeld != "" {
 				a.notef("retention was not suspended during the backup, which is complete nevertheless: %s", t.NotHeld)
 			}
-			return a.result(t, func(w io.Writer) {
+			return a.printResult(t, func(w io.Writer) {
 				fmt.Fprintf(w, "backup %d of %s: copied %s new files and %s new appends, %.1f MiB\n", t.Number, display.Time(t.At), display.Count(int64(t.Blobs)), display.Count(t.Messages), float64(t.Bytes)/(1<<20))
 			})
 		},

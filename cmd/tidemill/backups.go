@@ -35,7 +35,7 @@ With --prune, delete the old backups and the files that only they use. A backup 
 		Example: `  tidemill backups /mnt/backup/tidemill
   tidemill backups /mnt/backup/tidemill --verify
   tidemill backups /mnt/backup/tidemill --prune --keep-last 10 --keep-for 7d`,
-		Args: args(1, 1, "PLACE"),
+		Args: argCountValidator(1, 1, "PLACE"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			ctx := cmd.Context()
 			byCount, byAge := cmd.Flags().Changed("keep-last"), cmd.Flags().Changed("keep-for")
@@ -49,7 +49,7 @@ With --prune, delete the old backups and the files that only they use. A backup 
 			}
 			keep := backup.Keep{Last: last}
 			if byAge {
-				d, err := parse.Age(age)
+				d, err := parse.Duration(age)
 				if err != nil || d <= 0 {
 					return tidemill.Invalid("--keep-for %q is not a duration", "write it as 36h, 7d or 4w", age)
 				}
@@ -65,7 +65,7 @@ With --prune, delete the old backups and the files that only they use. A backup 
 			}
 			opts := backup.ListOptions{Verify: verify}
 			if cmd.Flags().Changed("at") {
-				c, err := backupctl.At(ctx, b, at)
+				c, err := backupctl.SelectBackup(ctx, b, at)
 				if err != nil {
 					return err
 				}
@@ -114,7 +114,7 @@ func (a *app) listBackups(ctx context.Context, b *blob.Bucket, opts backup.ListO
 		}
 	}
 	if !a.json {
-		display.Table(a.text(), "BACKUP AT CLUSTER FILES SIZE STATE", rows)
+		display.Table(a.textWriter(), "BACKUP AT CLUSTER FILES SIZE STATE", rows)
 	}
 	if damaged > 0 {
 		a.notef("%d of %d backups cannot be restored", damaged, len(all))
@@ -128,7 +128,7 @@ func (a *app) prune(ctx context.Context, place string, keep backup.Keep) error {
 	if err != nil {
 		return err
 	}
-	return a.result(p, func(w io.Writer) {
+	return a.printResult(p, func(w io.Writer) {
 		fmt.Fprintf(w, "backups deleted: %d (%s files, %s); kept: %d\n", p.Backups, display.Count(int64(p.Files)), display.Size(p.Bytes), p.Kept)
 	})
 }

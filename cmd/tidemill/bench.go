@@ -14,7 +14,7 @@ func newBench(a *app) *cobra.Command {
   tidemill bench recovery --role ps --json
   tidemill bench staleness
   tidemill bench train`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newBenchAll(a), newBenchStream(a), newBenchPS(a), newBenchKernel(a), newBenchSnapshot(a), newBenchServe(a), newBenchSwap(a), newBenchOverload(a), newBenchFreshness(a), newBenchScale(a), newBenchNetwork(a), newBenchLarge(a), newBenchPeers(a), newBenchQuality(a))
@@ -23,5 +23,5 @@ func newBench(a *app) *cobra.Command {
 	return cmd
 }
 
-// event prints an event of a benchmark run with its time.
-func (a *app) event(e bench.Event) { a.notef("%7.2f s  %s", e.At.Seconds(), e.Text) }
+// printBenchEvent prints an event of a benchmark run with its time.
+func (a *app) printBenchEvent(e bench.Event) { a.notef("%7.2f s  %s", e.At.Seconds(), e.Text) }

@@ -50,7 +50,7 @@ process exited unexpectedly. In that case the logs of all processes are kept.`,
 		Example: `  tidemill bench chaos --seconds 60
   tidemill bench chaos --seconds 90 --runs 30 --json
   tidemill bench chaos --seconds 90 --seed 17`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if seconds < 1 || runs < 1 || rate < 1 || every <= 0 {
 				return tidemill.Invalid("--seconds, --runs, --rate and --every must be above 0", "leave them out for their defaults")
@@ -69,13 +69,13 @@ process exited unexpectedly. In that case the logs of all processes are kept.`,
 			for i := range runs {
 				cfg := bench.ChaosConfig{
 					Seed: seed + uint64(i), Kinds: kinds, Every: every, Lasts: time.Duration(seconds) * time.Second, Rate: rate, Store: store, Stream: stream,
-					Events: a.event,
+					Events: a.printBenchEvent,
 				}
 				res, err := benchrun.Chaos(cmd.Context(), a.console(), cfg, dir, keep)
 				if err != nil {
 					return err
 				}
-				if err := a.result(res, func(w io.Writer) { printChaos(w, res) }); err != nil {
+				if err := a.printResult(res, func(w io.Writer) { printChaos(w, res) }); err != nil {
 					return err
 				}
 				if !res.Passed() {
@@ -157,7 +157,7 @@ The result is the time from each kill to the first batch that is applied without
 processes. Clients request predictions throughout.`,
 		Example: `  tidemill bench recovery
   tidemill bench recovery --role ps --repeat 3 --json`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Rows < 1 || cfg.Repeat < 1 || cfg.Rate < 1 {
 				return tidemill.Invalid("--rows, --repeat and --rate must be at least 1", "leave them out for their defaults")
@@ -168,12 +168,12 @@ processes. Clients request predictions throughout.`,
 					return tidemill.Invalid("unknown role %q", "use "+strings.Join(known, ", "), r)
 				}
 			}
-			cfg.Events = a.event
+			cfg.Events = a.printBenchEvent
 			res, err := benchrun.Recovery(cmd.Context(), a.console(), cfg, dir)
 			if err != nil {
 				return err
 			}
-			return a.result(res, func(w io.Writer) { printRecovery(w, res, cfg.Roles) })
+			return a.printResult(res, func(w io.Writer) { printRecovery(w, res, cfg.Roles) })
 		},
 	}
 	fl := cmd.Flags()

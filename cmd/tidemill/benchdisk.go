@@ -33,7 +33,7 @@ versions or predictions stop; or if a row is lost or counted twice. In that case
 kept.`,
 		Example: `  tidemill bench disk
   tidemill bench disk --disk 1GB --seconds 1800 --kills 3 --json`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if seconds < 1 || cfg.Kills < 0 {
 				return tidemill.Invalid("--seconds must be above 0, and --kills must not be negative", "leave them out for their defaults")
@@ -47,12 +47,12 @@ kept.`,
 				}
 			}
 			cfg.Lasts = time.Duration(seconds) * time.Second
-			cfg.Events = a.event
+			cfg.Events = a.printBenchEvent
 			res, err := benchrun.SmallDisk(cmd.Context(), a.console(), cfg, keep)
 			if err != nil {
 				return err
 			}
-			if err := a.result(res, func(w io.Writer) { printDisk(w, res) }); err != nil {
+			if err := a.printResult(res, func(w io.Writer) { printDisk(w, res) }); err != nil {
 				return err
 			}
 			if !res.Passed() {

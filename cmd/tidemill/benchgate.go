@@ -42,7 +42,7 @@ label delays, backlogs, a backfill, new classes, a weekend and outages of labels
 print only the first table.`,
 		Example: `  tidemill bench gate
   tidemill bench gate --line --data data --json`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cfg.Candidates < 1 || rows < 1 || !(cfg.Gate.Alpha > 0 && cfg.Gate.Alpha < 1) {
 				return tidemill.Invalid("--candidates and --rows must be above 0, and --alpha between 0 and 1", "leave them out for their defaults")
@@ -78,7 +78,7 @@ func (a *app) benchProof(ctx context.Context, cfg bench.GateConfig) error {
 	if err != nil {
 		return err
 	}
-	return a.result(results, func(w io.Writer) {
+	return a.printResult(results, func(w io.Writer) {
 		var rows [][]string
 		for _, r := range results {
 			median := "–"
@@ -95,7 +95,7 @@ func (a *app) benchProof(ctx context.Context, cfg bench.GateConfig) error {
 func (a *app) benchLine(ctx context.Context, cfg bench.GateConfig, rows int, data string) (err error) {
 	var out struct {
 		Steady     []gatebench.SteadyResult    `json:"steady"`
-		Cases      []gatebench.Case            `json:"cases"`
+		Cases      []gatebench.BacktestResult  `json:"cases"`
 		Situations []gatebench.SituationResult `json:"situations"`
 		Served     float64                     `json:"served"`
 		Ungated    float64                     `json:"ungated"`
@@ -104,17 +104,17 @@ func (a *app) benchLine(ctx context.Context, cfg bench.GateConfig, rows int, dat
 	if data != "" {
 		data = filepath.Join(data, "ml-100k-events.csv")
 	}
-	if out.Cases, err = gatebench.Replay(ctx, cfg.Gate, data, ""); err != nil {
+	if out.Cases, err = gatebench.RunBacktests(ctx, cfg.Gate, data, ""); err != nil {
 		return err
 	}
-	if out.Situations, err = gatebench.Situations(ctx, cfg.Gate, ""); err != nil {
+	if out.Situations, err = gatebench.RunSituations(ctx, cfg.Gate, ""); err != nil {
 		return err
 	}
-	if out.Steady, err = gatebench.Steady(ctx, cfg.Gate, rows, cfg.Seed); err != nil {
+	if out.Steady, err = gatebench.RunSteadyStreams(ctx, cfg.Gate, rows, cfg.Seed); err != nil {
 		return err
 	}
-	out.Served, out.Ungated, out.WorstNats = gatebench.Summary(out.Cases)
-	return a.result(out, func(w io.Writer) {
+	out.Served, out.Ungated, out.WorstNats = gatebench.SummarizeBacktests(out.Cases)
+	return a.printResult(out, func(w io.Writer) {
 		var steady, replayed, situations [][]string
 		for _, r := range out.Situations {
 			situations = append(situations, []string{
@@ -127,8 +127,8 @@ func (a *app) benchLine(ctx context.Context, cfg bench.GateConfig, rows int, dat
 				display.Count(int64(r.InvertedRows)), fmt.Sprintf("%.0f", r.WorstNats),
 			})
 		}
-		summarize := func(name string, cases []gatebench.Case) {
-			served, ungated, worst := gatebench.Summary(cases)
+		summarize := func(name string, cases []gatebench.BacktestResult) {
+			served, ungated, worst := gatebench.SummarizeBacktests(cases)
 			replayed = append(replayed, []string{name, display.Count(int64(len(cases))), fmt.Sprintf("%.4f", served), fmt.Sprintf("%.4f", ungated), fmt.Sprintf("%.0f", worst)})
 		}
 		for cases := range slices.Chunk(out.Cases, gatebench.Paces) {

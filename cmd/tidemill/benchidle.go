@@ -28,7 +28,7 @@ memory of the idle process.`,
 		Example: `  tidemill bench idle
   tidemill bench idle --models 1000 --jobs 100 --json
   tidemill bench idle --models 100 --jobs 10 --cpu-profile idle.prof`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Models < 1 || cfg.Jobs < 0 || cfg.Jobs > cfg.Models || cfg.Lasts <= 0 {
 				return tidemill.Invalid("--models %d --jobs %d --lasts %v", "give at least one model, no more jobs than models, and a time above 0", cfg.Models, cfg.Jobs, cfg.Lasts)
@@ -51,12 +51,12 @@ memory of the idle process.`,
 				defer f.Close()
 				*p.to = f
 			}
-			cfg.Events = a.event
+			cfg.Events = a.printBenchEvent
 			res, err := bench.Idle(cmd.Context(), cfg)
 			if err != nil {
 				return err
 			}
-			return a.result(res, func(w io.Writer) { printIdle(w, res) })
+			return a.printResult(res, func(w io.Writer) { printIdle(w, res) })
 		},
 	}
 	f := cmd.Flags()

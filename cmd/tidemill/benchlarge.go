@@ -24,13 +24,13 @@ the age of the served model, and the time and memory that a restart takes.
 A million rows of 16 floats need about 0.5 GB of memory and 0.5 GB of disk.` + suiteOutput,
 		Example: `  tidemill bench large --rows 2000000
   tidemill bench large --rows 100000000 --dim 4`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Binary, err = benchrun.Executable(); err != nil {
 				return err
 			}
-			return a.suite(&f, func(dir string) (*report.Report, error) {
-				cfg.Dir, cfg.Seed, cfg.Events = dir, f.Seed, a.event
+			return a.runBenchmark(&f, func(dir string) (*report.Report, error) {
+				cfg.Dir, cfg.Seed, cfg.Events = dir, f.Seed, a.printBenchEvent
 				return bench.Large(cmd.Context(), cfg)
 			})
 		},

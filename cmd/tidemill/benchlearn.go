@@ -31,7 +31,7 @@ rows that follow those of the file. pip installs the other systems from its conf
 		Example: `  tidemill bench learn
   tidemill bench learn --tables clicks --formats csv --only tidemill,lightgbm --runs 5
   tidemill bench learn --only tidemill --rows 200000 --json`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Binary, err = benchrun.Executable(); err != nil {
 				return err
@@ -43,7 +43,7 @@ rows that follow those of the file. pip installs the other systems from its conf
 			}
 			cfg.Seed, cfg.Runs, cfg.Parquet = f.Seed, f.Runs, parquet.NewWriter
 			cfg.Say = func(s string) { a.notef("%s", s) }
-			return a.suite(&f, func(dir string) (*report.Report, error) {
+			return a.runBenchmark(&f, func(dir string) (*report.Report, error) {
 				cfg.Dir = dir
 				return learnbench.Run(cmd.Context(), cfg)
 			})

@@ -33,7 +33,7 @@ missing.` + suiteOutput,
   tidemill bench network --tables speed --models deepfm --rtt 0,2ms --staleness 0,1,4
   tidemill bench network --tables young --rows 200000 --binary ./older-tidemill
   tidemill bench network --tables peers --pairs 5`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Binary == "" {
 				if cfg.Binary, err = benchrun.Executable(); err != nil {
@@ -49,8 +49,8 @@ missing.` + suiteOutput,
 				cfg.Runs = f.Runs
 			}
 			cfg.Compared = func(part []bench.PeerResult) { printPeers(a.err, part) }
-			return a.suite(&f, func(dir string) (*report.Report, error) {
-				cfg.Dir, cfg.Seed, cfg.Events = dir, f.Seed, a.event
+			return a.runBenchmark(&f, func(dir string) (*report.Report, error) {
+				cfg.Dir, cfg.Seed, cfg.Events = dir, f.Seed, a.printBenchEvent
 				return bench.Network(cmd.Context(), cfg)
 			})
 		},

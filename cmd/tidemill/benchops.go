@@ -26,17 +26,17 @@ measure in several rounds how long tidemill jobs takes, how soon new rows in all
 and how much memory each process needs.`,
 		Example: `  tidemill bench jobs
   tidemill bench jobs --jobs 500 --json`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Jobs < 1 || cfg.Rows < 1 || cfg.Rounds < 1 {
 				return tidemill.Invalid("--jobs, --rows and --rounds must be at least 1", "leave them out for their defaults")
 			}
-			cfg.Events = a.event
+			cfg.Events = a.printBenchEvent
 			res, err := benchrun.ManyJobs(cmd.Context(), a.console(), cfg, dir)
 			if err != nil {
 				return err
 			}
-			return a.result(res, func(w io.Writer) { printManyJobs(w, res) })
+			return a.printResult(res, func(w io.Writer) { printManyJobs(w, res) })
 		},
 	}
 	f := cmd.Flags()
@@ -72,17 +72,17 @@ is 1 if a restored snapshot has another digest than its original, or if the fini
 row or counted one twice.`,
 		Example: `  tidemill bench backup
   tidemill bench backup --rate 20000 --json`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Rate < 1 || cfg.Pairs < 1 || cfg.Period <= 0 {
 				return tidemill.Invalid("--rate, --backups and --period must be above 0", "leave them out for their defaults")
 			}
-			cfg.Events = a.event
+			cfg.Events = a.printBenchEvent
 			res, err := benchrun.Backup(cmd.Context(), a.console(), cfg, dir)
 			if err != nil {
 				return err
 			}
-			return a.result(res, func(w io.Writer) { printBackup(w, res) })
+			return a.printResult(res, func(w io.Writer) { printBackup(w, res) })
 		},
 	}
 	f := cmd.Flags()

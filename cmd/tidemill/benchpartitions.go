@@ -36,16 +36,16 @@ every round.`,
 		Example: `  tidemill bench partitions
   tidemill bench partitions --arrival backlog --rules 2
   tidemill bench partitions --model deepfm --partitions 32 --round 64 --json`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if !edition.Stated(cfg.Rules) || cfg.Rows < 1 || cfg.Rate < 1 {
+			if !edition.IsSpecified(cfg.Rules) || cfg.Rows < 1 || cfg.Rate < 1 {
 				return tidemill.Invalid("--rules, --rows and --rate must be at least 1", "leave them out for their defaults")
 			}
 			if cfg.Dir, err = benchrun.Dir("", "partitions"); err != nil {
 				return err
 			}
 			defer os.RemoveAll(cfg.Dir)
-			cfg.Events = a.event
+			cfg.Events = a.printBenchEvent
 			all, err := bench.Partitions(cmd.Context(), cfg)
 			if err != nil {
 				return err
@@ -111,10 +111,10 @@ by their time column. Nothing is trained. A job whose topic receives more rows p
 needs train.order: off.` + suiteOutput,
 		Example: `  tidemill bench sequencer
   tidemill bench sequencer --partitions 64 --write 1024 --json`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.suite(&f, func(dir string) (*report.Report, error) {
-				cfg.Dir, cfg.Runs, cfg.Seed, cfg.Events = dir, f.Runs, f.Seed, a.event
+			return a.runBenchmark(&f, func(dir string) (*report.Report, error) {
+				cfg.Dir, cfg.Runs, cfg.Seed, cfg.Events = dir, f.Runs, f.Seed, a.printBenchEvent
 				return bench.Sequencer(cmd.Context(), cfg)
 			})
 		},

@@ -46,7 +46,7 @@ Use --only to leave it out.`,
   tidemill bench peers --models history --ratings ml-100k-events.csv
   tidemill bench peers --models deepfm --batch 512,2048,8192 --html peers.html
   tidemill bench peers --models deepfm-tensorflow --batch 2048 # the engine tensorflow against plain TensorFlow`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Binary, err = benchrun.Executable(); err != nil {
 				return err
@@ -56,15 +56,15 @@ Use --only to leave it out.`,
 			}
 			var results []bench.PeerResult
 			var failed error
-			table := a.text()
+			table := a.textWriter()
 			if a.json {
 				table = a.err
 			}
 			cfg.Compared = func(part []bench.PeerResult) { printPeers(table, part) }
 			plain := *a
 			plain.json, plain.out = false, io.Discard // suppress the suite's output, because printPeers prints the results
-			err = plain.suite(&f, func(dir string) (*report.Report, error) {
-				cfg.Dir, cfg.Seed, cfg.Events, cfg.NewParquet = dir, f.Seed, a.event, parquet.NewWriter
+			err = plain.runBenchmark(&f, func(dir string) (*report.Report, error) {
+				cfg.Dir, cfg.Seed, cfg.Events, cfg.NewParquet = dir, f.Seed, a.printBenchEvent, parquet.NewWriter
 				var r *report.Report
 				results, r, failed = bench.Peers(cmd.Context(), cfg)
 				if r == nil {
@@ -125,10 +125,10 @@ func printPeers(w io.Writer, results []bench.PeerResult) {
 			fmt.Fprintf(w, "  %-36s NOT MEASURED: %s\n", name, r.Error)
 			continue
 		}
-		fmt.Fprintf(w, "  %-36s %5.2f (%.2f to %.2f, %d pairs)  %s against %s", name, *r.RatioMedian, *r.RatioMin, *r.RatioMax, r.Pairs, amount(r.Tidemill), amount(r.Peer))
+		fmt.Fprintf(w, "  %-36s %5.2f (%.2f to %.2f, %d pairs)  %s against %s", name, *r.RatioMedian, *r.RatioMin, *r.RatioMax, r.Pairs, formatRate(r.Tidemill), formatRate(r.Peer))
 		if r.TidemillQuality != nil && r.PeerQuality != nil {
 			fmt.Fprintf(w, "; AUC %.4f against %.4f; %.0f against %.0f MB; processor %.2f against %.2f s",
-				*r.TidemillQuality, *r.PeerQuality, mega(r.TidemillRSS), mega(r.PeerRSS), zero(r.TidemillCPU), zero(r.PeerCPU))
+				*r.TidemillQuality, *r.PeerQuality, inMillions(r.TidemillRSS), inMillions(r.PeerRSS), valueOrZero(r.TidemillCPU), valueOrZero(r.PeerCPU))
 		}
 		fmt.Fprintln(w)
 		if r.Error != "" {
@@ -137,8 +137,8 @@ func printPeers(w io.Writer, results []bench.PeerResult) {
 	}
 }
 
-// amount formats a rate, or returns a dash if v is nil.
-func amount(v *float64) string {
+// formatRate formats a rate, or returns a dash if v is nil.
+func formatRate(v *float64) string {
 	if v == nil {
 		return "–"
 	}
@@ -148,11 +148,11 @@ func amount(v *float64) string {
 	return display.Count(int64(*v))
 }
 
-func zero(v *float64) float64 {
+func valueOrZero(v *float64) float64 {
 	if v == nil {
 		return 0
 	}
 	return *v
 }
 
-func mega(v *float64) float64 { return zero(v) / 1e6 }
+func inMillions(v *float64) float64 { return valueOrZero(v) / 1e6 }

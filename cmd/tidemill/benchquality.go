@@ -67,7 +67,7 @@ package index.`,
   tidemill bench quality clicks.csv --label clicked --rate 1000
   tidemill bench quality --sets segment,phishing
   tidemill bench quality --sets untuned --protocols holdout,stream --cache peers`,
-		Args: args(0, 1, "FILE"),
+		Args: argCountValidator(0, 1, "FILE"),
 		RunE: func(cmd *cobra.Command, given []string) (err error) {
 			if (len(given) > 0) != (cfg.Label != "") {
 				return tidemill.Invalid("FILE and --label must be given together", "give FILE --label COLUMN, or neither")
@@ -111,7 +111,7 @@ package index.`,
 			if err != nil {
 				return err
 			}
-			return a.result(results, func(w io.Writer) {
+			return a.printResult(results, func(w io.Writer) {
 				streams := slices.Contains(cfg.Protocols, "stream")
 				if !streams || len(cfg.Protocols) > 1 {
 					printQuality(w, results)

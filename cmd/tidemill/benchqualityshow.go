@@ -81,7 +81,7 @@ func (a *app) benchForecasts(ctx context.Context, cfg bench.QualityConfig) error
 	if err != nil {
 		return err
 	}
-	return a.result(results, func(w io.Writer) {
+	return a.printResult(results, func(w io.Writer) {
 		var rows [][]string
 		for _, r := range results {
 			row := []string{r.Set, r.Delay, display.Count(r.Rows)}
@@ -103,7 +103,7 @@ func (a *app) benchAnomalies(ctx context.Context, cfg bench.QualityConfig) error
 	if err != nil {
 		return err
 	}
-	return a.result(results, func(w io.Writer) {
+	return a.printResult(results, func(w io.Writer) {
 		var rows [][]string
 		for _, r := range results {
 			row := []string{r.Set, display.Count(r.Rows)}

@@ -28,13 +28,13 @@ each process, and name what bounds each rate. The jobs are plain, with windows, 
 		Example: `  tidemill bench scale
   tidemill bench scale --workers 2 --runs 5
   tidemill bench scale --workers 2 --hidden 256,128 --batch 2048`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.suite(&f, func(dir string) (_ *report.Report, err error) {
+			return a.runBenchmark(&f, func(dir string) (_ *report.Report, err error) {
 				if cfg.Binary, err = benchrun.Executable(); err != nil {
 					return nil, err
 				}
-				cfg.Dir, cfg.Runs, cfg.Seed, cfg.Events = dir, f.Runs, f.Seed, a.event
+				cfg.Dir, cfg.Runs, cfg.Seed, cfg.Events = dir, f.Runs, f.Seed, a.printBenchEvent
 				return bench.Scale(cmd.Context(), cfg)
 			})
 		},

@@ -25,10 +25,10 @@ func newBenchServe(a *app) *cobra.Command {
 response before it sends the next request. Clients and server share the machine.` + suiteOutput,
 		Example: `  tidemill bench serve
   tidemill bench serve --model deepfm --batch 1,64 --clients 8`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.suite(&f, func(dir string) (*report.Report, error) {
-				cfg.Dir, cfg.Runs, cfg.Seed, cfg.Events = dir, f.Runs, f.Seed, a.event
+			return a.runBenchmark(&f, func(dir string) (*report.Report, error) {
+				cfg.Dir, cfg.Runs, cfg.Seed, cfg.Events = dir, f.Runs, f.Seed, a.printBenchEvent
 				return bench.Serve(cmd.Context(), cfg)
 			})
 		},
@@ -62,10 +62,10 @@ capacity. It runs for --lasts with swaps and equally long without, in five turns
 its version.` + suiteOutput,
 		Example: `  tidemill bench swap
   tidemill bench swap --lasts 1m --every 500ms --asked 1000`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.suite(&f, func(dir string) (*report.Report, error) {
-				cfg.Dir, cfg.Seed, cfg.Events = dir, f.Seed, a.event
+			return a.runBenchmark(&f, func(dir string) (*report.Report, error) {
+				cfg.Dir, cfg.Seed, cfg.Events = dir, f.Seed, a.printBenchEvent
 				if size != "0" {
 					var err error
 					if cfg.Size, err = parse.Bytes(size); err != nil {
@@ -102,10 +102,10 @@ server's capacity, and shows how quickly the other requests are refused. Both a 
 model are tested.` + suiteOutput,
 		Example: `  tidemill bench overload
   tidemill bench overload --times 10,100 --json`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.suite(&f, func(dir string) (*report.Report, error) {
-				cfg.Dir, cfg.Seed, cfg.Events = dir, f.Seed, a.event
+			return a.runBenchmark(&f, func(dir string) (*report.Report, error) {
+				cfg.Dir, cfg.Seed, cfg.Events = dir, f.Seed, a.printBenchEvent
 				return bench.Overload(cmd.Context(), cfg)
 			})
 		},
@@ -134,16 +134,16 @@ with immediate or delayed labels, and with and without kills. This part uses sim
 which --stream-rate rows count as one second.` + suiteOutput,
 		Example: `  tidemill bench freshness
   tidemill bench freshness --interval 1s,30s,5m --label-delay 0s,10m --html freshness.html`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.suite(&f, func(dir string) (_ *report.Report, err error) {
+			return a.runBenchmark(&f, func(dir string) (_ *report.Report, err error) {
 				if cfg.Binary, err = benchrun.Executable(); err != nil {
 					return nil, err
 				}
 				if cfg.Kills == 0 {
 					cfg.Binary = ""
 				}
-				cfg.Dir, cfg.Seed, cfg.Events = dir, f.Seed, a.event
+				cfg.Dir, cfg.Seed, cfg.Events = dir, f.Seed, a.printBenchEvent
 				return bench.Freshness(cmd.Context(), cfg)
 			})
 		},

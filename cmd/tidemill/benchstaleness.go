@@ -28,7 +28,7 @@ To measure training alone, one process runs all roles, the stream is filled befo
 served, and the only snapshot is taken at the end.`,
 		Example: `  tidemill bench staleness
   tidemill bench staleness --data power --staleness 0,1,-1 --runs 5 --json`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for _, d := range cfg.Data {
 				if _, err := demo.Find(d); err != nil {

@@ -22,9 +22,9 @@ func suiteFlags(cmd *cobra.Command, f *benchrun.SuiteOptions) {
 	_ = cmd.MarkFlagFilename("html", "html")
 }
 
-// suite runs one benchmark in a temporary directory, and prints its report as Go benchmark lines or as one line of JSON.
-func (a *app) suite(f *benchrun.SuiteOptions, run func(dir string) (*report.Report, error)) error {
-	return a.suites(f, func(dir string, done func(*report.Report) error) error {
+// runBenchmark runs one benchmark in a temporary directory, and prints its report as Go benchmark lines or as one line of JSON.
+func (a *app) runBenchmark(f *benchrun.SuiteOptions, run func(dir string) (*report.Report, error)) error {
+	return a.runBenchmarks(f, func(dir string, done func(*report.Report) error) error {
 		r, err := run(dir)
 		if err != nil {
 			return err
@@ -52,9 +52,9 @@ and ends within a minute; it only checks that the benchmarks work.` + suiteOutpu
 		Example: `  tidemill bench all --html bench.html > new.txt
   benchstat old.txt new.txt
   tidemill bench all --quick --json`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.suites(&f, func(dir string, done func(*report.Report) error) error {
+			return a.runBenchmarks(&f, func(dir string, done func(*report.Report) error) error {
 				binary, err := benchrun.Executable()
 				if err != nil {
 					return err
@@ -63,7 +63,7 @@ and ends within a minute; it only checks that the benchmarks work.` + suiteOutpu
 				if cmd.Flags().Changed("runs") {
 					runs = f.Runs
 				}
-				return bench.All(cmd.Context(), bench.AllConfig{Dir: dir, Binary: binary, Seed: f.Seed, Runs: runs, Quick: quick, Only: only, Events: a.event, Done: done})
+				return bench.All(cmd.Context(), bench.AllConfig{Dir: dir, Binary: binary, Seed: f.Seed, Runs: runs, Quick: quick, Only: only, Events: a.printBenchEvent, Done: done})
 			})
 		},
 	}
@@ -74,8 +74,8 @@ and ends within a minute; it only checks that the benchmarks work.` + suiteOutpu
 	return cmd
 }
 
-// suites runs several benchmarks, and prints each report as Go benchmark lines or as one line of JSON.
-func (a *app) suites(f *benchrun.SuiteOptions, run func(dir string, done func(*report.Report) error) error) error {
+// runBenchmarks runs several benchmarks, and prints each report as Go benchmark lines or as one line of JSON.
+func (a *app) runBenchmarks(f *benchrun.SuiteOptions, run func(dir string, done func(*report.Report) error) error) error {
 	return benchrun.Suite(f, run, func(r *report.Report) error {
 		if a.json {
 			return a.printJSON(r)

@@ -38,7 +38,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
   tidemill bench train --model deepfm --batch 2048 --cpu-profile deepfm.prof
   tidemill bench train --model deepfm --partitions 8 --round 4096
   tidemill bench train --model deepfm --remember 5,4,5`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if runs < 1 || cfg.Rows < 1 || cfg.Partitions < 1 || cfg.Slots < 1 || job.Batch < 0 {
 				return tidemill.Invalid("--rows, --runs, --partitions, --slots and --batch must be at least 1", "leave them out for their defaults")

@@ -39,7 +39,7 @@ this key can sign a certificate for any role.`,
 		Example: `  tidemill certs --dir certs --host 10.0.0.5 --host ps1.example
   tidemill certs --dir certs --role worker --name worker7 --host 10.0.0.7
   tidemill certs --dir certs --name shop --right 'produce:shop-*,train:shop-*,manage:shop-*'`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(*cobra.Command, []string) error {
 			if days < 1 || days > 36500 {
 				return tidemill.Invalid("--days %d is out of range", "give a number from 1 to 36500", days)
@@ -55,7 +55,7 @@ this key can sign a certificate for any role.`,
 			if a.json {
 				return printEach(a, made)
 			}
-			showCerts(a.text(), made)
+			showCerts(a.textWriter(), made)
 			return nil
 		},
 	}
@@ -80,5 +80,5 @@ func showCerts(w io.Writer, made []rpc.Certificate) {
 		}
 		rows = append(rows, []string{c.Cert, c.Key, "until " + display.Time(c.Expires), roles})
 	}
-	display.Grid(w, nil, rows)
+	display.PrintTable(w, nil, rows)
 }

@@ -51,7 +51,7 @@ func newDeleteJobOrModel(a *app, kind, long string) *cobra.Command {
 		Short:   "Delete a " + kind + " permanently",
 		Long:    long,
 		Example: fmt.Sprintf("  tidemill delete %s clicks\n  tidemill delete %s clicks --yes", kind, kind),
-		Args:    args(1, 1, "NAME"),
+		Args:    argCountValidator(1, 1, "NAME"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			c, err := p.Connect()
 			if err != nil {
@@ -59,7 +59,7 @@ func newDeleteJobOrModel(a *app, kind, long string) *cobra.Command {
 			}
 			defer c.Close()
 			remove := func(dry bool) (jobs.Deletion, error) {
-				return connect.Call(cmd.Context(), c, func(ctx context.Context) (jobs.Deletion, error) { return c.Jobs.Delete(ctx, kind, given[0], dry) })
+				return connect.CallWithRetry(cmd.Context(), c, func(ctx context.Context) (jobs.Deletion, error) { return c.Jobs.Delete(ctx, kind, given[0], dry) })
 			}
 			if !yes {
 				d, err := remove(true)
@@ -74,7 +74,7 @@ func newDeleteJobOrModel(a *app, kind, long string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.result(d, func(w io.Writer) {
+			return a.printResult(d, func(w io.Writer) {
 				fmt.Fprintf(w, "deleted: %s\n", describeDeletion(d))
 				if d.Note != "" {
 					fmt.Fprintf(w, "note: %s\n", d.Note)
@@ -128,7 +128,7 @@ Models that were trained on the topic keep serving, but they can no longer be re
 and snapshots still hold some of its rows, until you delete the models and jobs too.`,
 		Example: `  tidemill delete topic clicks
   tidemill delete topic clicks --yes`,
-		Args: args(1, 1, "NAME"),
+		Args: argCountValidator(1, 1, "NAME"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			name := given[0]
 			confirm := func(rows int64, partitions int) (bool, error) {
@@ -144,7 +144,7 @@ and snapshots still hold some of its rows, until you delete the models and jobs 
 			if len(gone.Jobs) > 0 {
 				a.notef("the versions, snapshots and dead letters of %s still hold some rows of the topic; `tidemill delete job` and `tidemill delete model` remove them", strings.Join(gone.Jobs, ", "))
 			}
-			return a.result(gone, func(w io.Writer) {
+			return a.printResult(gone, func(w io.Writer) {
 				fmt.Fprintf(w, "topic %s is deleted, with %s rows\n", name, display.Count(gone.Rows))
 			})
 		},

@@ -45,7 +45,7 @@ example in a script, the demo exits after the last event unless you pass --exit=
 		Long:  long.String(),
 		Example: `  tidemill demo
   tidemill demo power --rows 5000 --exit --json`,
-		Args: args(0, 1, "NAME"),
+		Args: argCountValidator(0, 1, "NAME"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			w, err := demo.Find(strings.Join(given, ""))
 			if err != nil {
@@ -94,12 +94,12 @@ func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) 
 		out = a.err
 	}
 	s := newScreen(out, cfg)
-	cfg.Progress, cfg.Decided = s.progress, s.decided
+	cfg.Progress, cfg.Decided = s.showProgress, s.showDecision
 	shown := false
 	cfg.Ended = func(ctx context.Context, n *node.Node, r *demo.Result) error {
 		s.end()
 		shown = true
-		if err := a.result(r, func(w io.Writer) { showDemoResult(w, r) }); err != nil {
+		if err := a.printResult(r, func(w io.Writer) { showDemoResult(w, r) }); err != nil {
 			return err
 		}
 		if exit {

@@ -23,7 +23,7 @@ members and the nodes assigned to each job.
 Each check reports ok, warn or fail, with a remedy. The exit code is 1 if a check fails.`,
 		Example: `  tidemill doctor
   tidemill doctor --server 10.0.0.5:7947 --json`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := p.Security.Validate(); err != nil {
 				return err
@@ -41,7 +41,7 @@ Each check reports ok, warn or fail, with a remedy. The exit code is 1 if a chec
 				}
 			}
 			if !a.json {
-				showFindings(a.text(), found)
+				showFindings(a.textWriter(), found)
 			}
 			if fails > 0 {
 				return fmt.Errorf("%d checks failed: %w", fails, errReported)

@@ -154,7 +154,7 @@ func (s *site) write(name, text string) string {
 func (s *site) start(program string) {
 	s.t.Helper()
 	n := launchtest.StartChild(s.t, launch.Command{Program: program, DataDir: s.data(), Name: program})
-	launchtest.Ready(s.t, n)
+	launchtest.WaitReady(s.t, n)
 	s.program, s.stop = program, func() {
 		if err := n.Stop(s.t.Context()); err != nil {
 			s.t.Fatalf("%s ended with %v", program, err)

@@ -39,8 +39,8 @@ func (f *evaluateFlags) add(cmd *cobra.Command) {
 	for _, name := range []string{"precision", "recall", "share"} {
 		fl.Lookup(name).DefValue = "" // otherwise the help would show [] as the default
 	}
-	group(cmd, inputGroup, "format")
-	group(cmd, serverGroup, "serving")
+	groupFlags(cmd, inputGroup, "format")
+	groupFlags(cmd, serverGroup, "serving")
 	cmd.ValidArgsFunction = completeModel(p)
 }
 
@@ -59,7 +59,7 @@ func (f *evaluateFlags) check(cmd *cobra.Command) error {
 			if !(wanted > 0 && wanted <= 1) {
 				return tidemill.Invalid("--%s %v is out of range", "give a number above 0 and at most 1, such as 0.05 for 5 %", metric, wanted)
 			}
-			f.Goals = append(f.Goals, evalmetrics.Goal{Metric: metric, Wanted: wanted})
+			f.Goals = append(f.Goals, evalmetrics.MetricGoal{Metric: metric, Wanted: wanted})
 		}
 	}
 	return nil
@@ -96,7 +96,7 @@ minute for 1,000.`,
   tidemill evaluate churn last-month.csv --importance
   tidemill evaluate fraud last-week.csv --precision 0.9 --share 0.001 --by amount
   tidemill evaluate churn@7 customers --json`,
-		Args: args(2, 2, "MODEL[@V]", "FILE|TOPIC"),
+		Args: argCountValidator(2, 2, "MODEL[@V]", "FILE|TOPIC"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			if _, _, err := parse.ModelOrLabel(given[0]); err != nil && !exported.IsFile(given[0]) {
 				return err
@@ -109,7 +109,7 @@ minute for 1,000.`,
 			if err != nil {
 				return err
 			}
-			return a.result(e, func(w io.Writer) { showEvaluation(w, e) })
+			return a.printResult(e, func(w io.Writer) { showEvaluation(w, e) })
 		},
 	}
 	f.add(cmd)

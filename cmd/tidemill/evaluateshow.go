@@ -21,12 +21,12 @@ func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
 	}
 	fmt.Fprintf(w, "%s, %s, on %s rows\n", e.Model, who, display.Count(e.Rows))
 	for _, remark := range e.Remarks(display.Count) {
-		display.Paragraph(w, "  ", display.Cell(remark))
+		display.Paragraph(w, "  ", display.EscapeCell(remark))
 	}
 	var lines [][]string
 	line := func(what string, v, constant *float64) {
 		if v != nil {
-			lines = append(lines, []string{what, display.Figure(v), display.Figure(constant)})
+			lines = append(lines, []string{what, display.FormatNumber(v), display.FormatNumber(constant)})
 		}
 	}
 	line("log loss", e.LogLoss, e.ConstantLogLoss)
@@ -43,22 +43,22 @@ func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
 		display.Table(w, "METRIC MODEL BASELINE", lines)
 	}
 	if e.Budgets != nil {
-		head, budgets := e.BudgetTable(display.Figure)
+		head, budgets := e.BudgetTable(display.FormatNumber)
 		fmt.Fprintln(w)
 		display.Table(w, strings.ToUpper(strings.Join(head, " ")), budgets)
 		showReasons(w, e.Reasons)
 	}
 	if q := e.Quantiles; q != nil {
 		fmt.Fprintln(w)
-		display.Grid(w, []string{"RANGE", "EXPECTED", "COVERAGE", "MEAN-WIDTH"}, chart.CoverageRows(q))
-		fmt.Fprintf(w, "mean pinball loss: %s\n", display.Figure(&q.Pinball))
+		display.PrintTable(w, []string{"RANGE", "EXPECTED", "COVERAGE", "MEAN-WIDTH"}, chart.CoverageRows(q))
+		fmt.Fprintf(w, "mean pinball loss: %s\n", display.FormatNumber(&q.Pinball))
 	}
 	showThresholds(w, e)
 	showChoices(w, e)
 	if len(e.Calibration) > 0 {
 		lines = nil
 		for _, b := range e.Calibration {
-			lines = append(lines, []string{fmt.Sprintf("%.1f to %.1f", b.From, b.To), display.Count(b.Rows), display.Figure(&b.Mean), display.Figure(&b.True)})
+			lines = append(lines, []string{fmt.Sprintf("%.1f to %.1f", b.From, b.To), display.Count(b.Rows), display.FormatNumber(&b.Mean), display.FormatNumber(&b.True)})
 		}
 		fmt.Fprintf(w, "\nCalibration: predicted probability and observed rate of %s\n", e.Positive)
 		display.Table(w, "PROBABILITY ROWS PREDICTED OBSERVED", lines)
@@ -66,7 +66,7 @@ func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
 	if len(e.Classes) > 0 {
 		lines = nil
 		for _, c := range e.Classes {
-			lines = append(lines, []string{display.Clip(c.Class, 40), display.Count(c.Rows), display.Figure(c.Precision), display.Figure(c.Recall), display.Figure(c.F1), display.Figure(c.AUC)})
+			lines = append(lines, []string{display.Clip(c.Class, 40), display.Count(c.Rows), display.FormatNumber(c.Precision), display.FormatNumber(c.Recall), display.FormatNumber(c.F1), display.FormatNumber(c.AUC)})
 		}
 		fmt.Fprintln(w)
 		display.Table(w, "CLASS ROWS PRECISION RECALL F1 AUC", lines)
@@ -81,7 +81,7 @@ func showThresholds(w io.Writer, e *evaluator.Evaluation) {
 	}
 	var lines [][]string
 	for _, t := range slices.Concat(e.LowThresholds, e.Thresholds) {
-		lines = append(lines, []string{display.Figure(&t.At), display.Figure(t.Precision), display.Figure(t.Recall), display.Figure(&t.Share)})
+		lines = append(lines, []string{display.FormatNumber(&t.At), display.FormatNumber(t.Precision), display.FormatNumber(t.Recall), display.FormatNumber(&t.Share)})
 	}
 	fmt.Fprintf(w, "\nPrecision and recall of %s by threshold (%s positive rows)\n", e.Positive, display.Count(*e.Positives))
 	display.Table(w, "THRESHOLD PRECISION RECALL FLAGGED", lines)
@@ -95,7 +95,7 @@ func showChoices(w io.Writer, e *evaluator.Evaluation) {
 	for _, c := range e.Choices {
 		line := []string{fmt.Sprintf("%s %v", c.Metric, c.Wanted), "none", "–", "–", "–"}
 		if t := c.Threshold; t != nil {
-			line = append(line[:1], strconv.FormatFloat(t.At, 'g', -1, 64), display.Figure(&t.Precision), display.Figure(&t.Recall), display.Figure(&t.Share))
+			line = append(line[:1], strconv.FormatFloat(t.At, 'g', -1, 64), display.FormatNumber(&t.Precision), display.FormatNumber(&t.Recall), display.FormatNumber(&t.Share))
 		}
 		lines = append(lines, line)
 	}
@@ -119,28 +119,28 @@ func showGroups(w io.Writer, e *evaluator.Evaluation) {
 		line := []string{display.Clip(s.Value, 40), display.Count(s.Rows)}
 		switch {
 		case e.RMSE != nil:
-			head, line = "RMSE BASELINE MAE MEAN-ERROR", append(line, display.Figure(s.RMSE), display.Figure(s.ConstantRMSE), display.Figure(s.MAE), display.Figure(s.MeanError))
+			head, line = "RMSE BASELINE MAE MEAN-ERROR", append(line, display.FormatNumber(s.RMSE), display.FormatNumber(s.ConstantRMSE), display.FormatNumber(s.MAE), display.FormatNumber(s.MeanError))
 		case e.Budgets != nil:
-			head, line = "POSITIVES AUC AVERAGE-PRECISION", append(line, display.Count(*s.Positives), display.Figure(s.AUC), display.Figure(s.AveragePrecision))
+			head, line = "POSITIVES AUC AVERAGE-PRECISION", append(line, display.Count(*s.Positives), display.FormatNumber(s.AUC), display.FormatNumber(s.AveragePrecision))
 		case s.Positives != nil:
 			head = "POSITIVES LOG-LOSS BASELINE AUC AVERAGE-PRECISION ACCURACY"
-			line = append(line, display.Count(*s.Positives), display.Figure(s.LogLoss), display.Figure(s.ConstantLogLoss), display.Figure(s.AUC), display.Figure(s.AveragePrecision), display.Figure(s.Accuracy))
+			line = append(line, display.Count(*s.Positives), display.FormatNumber(s.LogLoss), display.FormatNumber(s.ConstantLogLoss), display.FormatNumber(s.AUC), display.FormatNumber(s.AveragePrecision), display.FormatNumber(s.Accuracy))
 		default:
-			head, line = "LOG-LOSS BASELINE AUC ACCURACY", append(line, display.Figure(s.LogLoss), display.Figure(s.ConstantLogLoss), display.Figure(s.AUC), display.Figure(s.Accuracy))
+			head, line = "LOG-LOSS BASELINE AUC ACCURACY", append(line, display.FormatNumber(s.LogLoss), display.FormatNumber(s.ConstantLogLoss), display.FormatNumber(s.AUC), display.FormatNumber(s.Accuracy))
 		}
 		lines = append(lines, line)
 	}
 	fmt.Fprintln(w)
-	display.Grid(w, append([]string{e.By, "ROWS"}, strings.Fields(head)...), lines)
+	display.PrintTable(w, append([]string{e.By, "ROWS"}, strings.Fields(head)...), lines)
 	if more := len(e.Slices) - len(shown); more > 0 {
 		fmt.Fprintf(w, "%d more values: --json lists them\n", more)
 	}
 	if e.MeanAUC != nil {
-		fmt.Fprintf(w, "mean AUC per %s: %s, weighted by rows (%s values with an AUC, %s rows)\n", e.By, display.Figure(e.MeanAUC), display.Count(e.AUCValues), display.Count(e.AUCRows))
+		fmt.Fprintf(w, "mean AUC per %s: %s, weighted by rows (%s values with an AUC, %s rows)\n", e.By, display.FormatNumber(e.MeanAUC), display.Count(e.AUCValues), display.Count(e.AUCRows))
 	}
 	if r := e.Ranking; r != nil {
 		line := func(name string, m *evalmetrics.RankMetrics) []string {
-			return []string{name, display.Figure(&m.NDCG), display.Figure(&m.NDCGAt10), display.Figure(&m.MRR)}
+			return []string{name, display.FormatNumber(&m.NDCG), display.FormatNumber(&m.NDCGAt10), display.FormatNumber(&m.MRR)}
 		}
 		lines = [][]string{line("model", &r.RankMetrics)}
 		if r.Popular != nil {

@@ -20,7 +20,7 @@ snapshot, when its rows filled the stream, its newest snapshots and savepoints, 
 decisions on its newest versions.`,
 		Example: `  tidemill events clicks
   tidemill events clicks --json | jq 'select(.kind == "generation")'`,
-		Args: args(1, 1, "JOB"),
+		Args: argCountValidator(1, 1, "JOB"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			c, err := p.Connect()
 			if err != nil {
@@ -34,7 +34,7 @@ decisions on its newest versions.`,
 			if a.json {
 				return printEach(a, all)
 			}
-			listEvents(a.text(), all)
+			listEvents(a.textWriter(), all)
 			return nil
 		},
 	}

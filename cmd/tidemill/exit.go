@@ -45,7 +45,7 @@ var kinds = []struct {
 	{context.Canceled, "interrupted"},
 }
 
-func kindOf(err error) string {
+func errorKind(err error) string {
 	for _, k := range kinds {
 		if errors.Is(err, k.kind) {
 			return k.name
@@ -65,20 +65,20 @@ func exitCode(err error) int {
 	return exitFailed
 }
 
-// fail prints err on standard error. With --json it also prints an error object on standard output.
-func (a *app) fail(err error) {
-	text := a.commands.rewrite(errtext.WithoutKind(message(err)))
+// printError prints err on standard error. With --json it also prints an error object on standard output.
+func (a *app) printError(err error) {
+	text := a.commands.rewrite(errtext.WithoutKind(errorMessage(err)))
 	fmt.Fprintf(a.err, "tidemill: %s\n", strings.ReplaceAll(text, "\n", "\n  "))
 	if a.json {
 		_ = json.NewEncoder(a.out).Encode(struct {
 			Error string `json:"error"`
 			Kind  string `json:"kind"`
-		}{text, kindOf(err)})
+		}{text, errorKind(err)})
 	}
 }
 
-// message returns the text to print for err.
-func message(err error) string {
+// errorMessage returns the text to print for err.
+func errorMessage(err error) string {
 	var wire *rpc.Error
 	if errors.As(err, &wire) {
 		return wire.Message // omit the name of the RPC, which only repeats the command

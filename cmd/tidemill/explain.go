@@ -40,7 +40,7 @@ a text that change the prediction the most.`,
 		Example: `  tidemill explain clicks
   tidemill explain clicks@12 --json
   tidemill explain fraud --row '{"card": "c0441", "shop": "s03", "country": "home", "amount": 80}'`,
-		Args: args(1, 1, "MODEL[@V]"),
+		Args: argCountValidator(1, 1, "MODEL[@V]"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			if len(r.Rows) > 0 || r.Path != "" {
 				r.Model, r.Stdin, r.Console, r.Read.Parquet = given[0], a.in, a.console(), parquet.Open
@@ -73,7 +73,7 @@ a text that change the prediction the most.`,
 			if err != nil {
 				return err
 			}
-			return a.result(e, func(w io.Writer) { showExplanation(w, e) })
+			return a.printResult(e, func(w io.Writer) { showExplanation(w, e) })
 		},
 	}
 	targetFlags(cmd, &r.Target)
@@ -126,7 +126,7 @@ func showExplanation(w io.Writer, e judge.Explanation) {
 	}
 
 	fmt.Fprint(w, "\nOrigin\n")
-	row := fields(w, 10)
+	row := fieldPrinter(w, 10)
 	row("examples", "%s, up to offsets %v", display.Count(e.Examples), []int64(e.Cut))
 	if e.Watermark > 0 {
 		row("watermark", "every event up to %s", display.Time(time.UnixMilli(e.Watermark)))

@@ -42,7 +42,7 @@ func (a *app) printExplainedRow(e *predict.Explanation) error {
 		}
 		lines = append(lines, []string{"windowed aggregates", upTo})
 	}
-	display.Grid(a.out, nil, lines)
+	display.PrintTable(a.out, nil, lines)
 	showContributions(a.out, s)
 	showWords(a.out, s.Words)
 	return nil
@@ -57,15 +57,15 @@ func showContributions(w io.Writer, s *predict.Summary) {
 	rest := 0.0
 	for i, t := range s.Columns {
 		if i < contributionsShown {
-			lines = append(lines, []string{display.Clip(t.Column, 40), display.Clip(t.Value, 40), display.Signed(t.Contribution)})
+			lines = append(lines, []string{display.Clip(t.Column, 40), display.Clip(t.Value, 40), display.FormatSigned(t.Contribution)})
 		} else {
 			rest += t.Contribution
 		}
 	}
 	if more := len(s.Columns) - contributionsShown; more > 0 {
-		lines = append(lines, []string{fmt.Sprintf("%d more columns", more), "", display.Signed(rest)})
+		lines = append(lines, []string{fmt.Sprintf("%d more columns", more), "", display.FormatSigned(rest)})
 	}
-	lines = append(lines, []string{"base value", "", display.Figure(&s.Base)}, []string{s.ScoreName, "", display.Figure(&s.Score)})
+	lines = append(lines, []string{"base value", "", display.FormatNumber(&s.Base)}, []string{s.ScoreName, "", display.FormatNumber(&s.Score)})
 	fmt.Fprintln(w)
 	display.Table(w, "COLUMN VALUE CONTRIBUTION", lines)
 }
@@ -77,7 +77,7 @@ func showWords(w io.Writer, words []predict.Term) {
 	}
 	var lines [][]string
 	for _, t := range words[:min(len(words), wordsShown)] {
-		lines = append(lines, []string{display.Clip(t.Value, 40), display.Clip(t.Column, 40), display.Signed(t.Contribution)})
+		lines = append(lines, []string{display.Clip(t.Value, 40), display.Clip(t.Column, 40), display.FormatSigned(t.Contribution)})
 	}
 	fmt.Fprintln(w)
 	display.Table(w, "WORD COLUMN CONTRIBUTION", lines)

@@ -28,14 +28,14 @@ when the file is loaded, and explanations compare with them. --no-probes leaves 
 		Example: `  tidemill export clicks clicks.tidemill
   tidemill export clicks@7 clicks.tidemill --no-probes
   tidemill predict clicks.tidemill --file new.csv`,
-		Args: args(2, 2, "MODEL[@V]", "FILE"),
+		Args: argCountValidator(2, 2, "MODEL[@V]", "FILE"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			f.Model, f.Path = given[0], given[1]
 			out, err := modelctl.Export(cmd.Context(), f)
 			if err != nil {
 				return err
 			}
-			return a.result(out, func(w io.Writer) { showExported(w, out) })
+			return a.printResult(out, func(w io.Writer) { showExported(w, out) })
 		},
 	}
 	targetFlags(cmd, &f.Target)

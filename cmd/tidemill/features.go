@@ -39,7 +39,7 @@ name of a count, sum or mean, that column is kept. An expression replaces an inp
 same name.`,
 		Example: `  tidemill features fraud.yaml payments --output payments.parquet
   tidemill features fraud.yaml payments.csv --output table.csv`,
-		Args: args(1, 2, "JOB.yaml"),
+		Args: argCountValidator(1, 2, "JOB.yaml"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			if o.Output == "" {
 				return tidemill.Invalid("--output is missing", "name the table to write: --output TABLE.parquet")
@@ -53,7 +53,7 @@ same name.`,
 			if err != nil {
 				return err
 			}
-			return a.result(r, func(w io.Writer) { showFeatures(w, r) })
+			return a.printResult(r, func(w io.Writer) { showFeatures(w, r) })
 		},
 	}
 	fl := cmd.Flags()
@@ -62,7 +62,7 @@ same name.`,
 	fl.StringVar(&format, "format", "", "format of FILE: csv, tsv, jsonl, libsvm, arrow or parquet (default: by the file's name)")
 	readFlags(cmd, &o.Read)
 	_ = cmd.MarkFlagFilename("output", "parquet", "arrow", "csv")
-	group(cmd, inputGroup, "format")
+	groupFlags(cmd, inputGroup, "format")
 	return cmd
 }
 
@@ -70,7 +70,7 @@ same name.`,
 func showFeatures(w io.Writer, r *features.Result) {
 	fmt.Fprintf(w, "%s: %s rows", r.Output, display.Count(r.Rows))
 	if len(r.Made) > 0 {
-		fmt.Fprintf(w, " with %s", display.Cell(strings.Join(r.Made, ", ")))
+		fmt.Fprintf(w, " with %s", display.EscapeCell(strings.Join(r.Made, ", ")))
 	}
 	fmt.Fprintln(w)
 	for _, n := range r.Notes {

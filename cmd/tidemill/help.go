@@ -37,8 +37,8 @@ const (
 	referenceKey = "reference" // command annotation with text that "help COMMAND" appends, but --help omits
 )
 
-// group puts flags of cmd into a group of the help.
-func group(cmd *cobra.Command, title string, names ...string) {
+// groupFlags puts flags of cmd into a group of the help.
+func groupFlags(cmd *cobra.Command, title string, names ...string) {
 	for _, name := range names {
 		if err := cmd.Flags().SetAnnotation(name, groupKey, []string{title}); err != nil {
 			panic(err) // programming error: the command has no flag of this name
@@ -91,7 +91,7 @@ func printCommands(w io.Writer, cmd *cobra.Command) {
 		}
 		if rows != nil {
 			fmt.Fprintf(w, "\n%s\n", g.Title)
-			display.Grid(w, nil, rows)
+			display.PrintTable(w, nil, rows)
 		}
 	}
 }

@@ -42,7 +42,7 @@ For several classes, give prediction_0, prediction_1 and so on, in the file's or
 		Example: `  tidemill import fraud model.txt
   tidemill import fraud net.onnx --columns amount,age
   tidemill import churn churn.json --topic users --label churned`,
-		Args: args(2, 2, "MODEL FILE"),
+		Args: argCountValidator(2, 2, "MODEL FILE"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			o.Model, o.File = given[0], filepath.Base(given[1])
 			if cmd.Flags().Changed("missing") {
@@ -55,7 +55,7 @@ For several classes, give prediction_0, prediction_1 and so on, in the file's or
 			if err != nil {
 				return err
 			}
-			return a.result(out, func(w io.Writer) { showImport(w, o.File, &out) })
+			return a.printResult(out, func(w io.Writer) { showImport(w, o.File, &out) })
 		},
 	}
 	targetFlags(cmd, &p)

@@ -23,10 +23,10 @@ func showImportance(w io.Writer, e *evaluator.Evaluation) {
 	if i.Loss == "rmse" {
 		loss = "RMSE"
 	}
-	fmt.Fprintf(w, "\nPermutation importance: increase in %s when a column is shuffled (on %s rows, starting from %s)\n", loss, display.Count(i.Rows), display.Figure(&i.Value))
+	fmt.Fprintf(w, "\nPermutation importance: increase in %s when a column is shuffled (on %s rows, starting from %s)\n", loss, display.Count(i.Rows), display.FormatNumber(&i.Value))
 	var lines [][]string
 	for _, c := range i.Columns[:min(importanceShown, len(i.Columns))] {
-		lines = append(lines, []string{display.Clip(c.Name, 40), display.Figure(&c.Importance), "± " + display.Figure(&c.Spread)})
+		lines = append(lines, []string{display.Clip(c.Name, 40), display.FormatNumber(&c.Importance), "± " + display.FormatNumber(&c.Spread)})
 	}
 	display.Table(w, "COLUMN IMPORTANCE SPREAD", lines)
 	if more := len(i.Columns) - importanceShown; more > 0 {
@@ -50,9 +50,9 @@ func showImportance(w io.Writer, e *evaluator.Evaluation) {
 		for _, p := range c.Dependence {
 			value := display.Clip(string(p.Value), 40)
 			if x, err := strconv.ParseFloat(value, 64); err == nil {
-				value = display.Figure(&x)
+				value = display.FormatNumber(&x)
 			}
-			lines = append(lines, []string{display.Clip(c.Name, 40), value, display.Figure(&p.Mean[output])})
+			lines = append(lines, []string{display.Clip(c.Name, 40), value, display.FormatNumber(&p.Mean[output])})
 		}
 	}
 	display.Table(w, "COLUMN VALUE PREDICTION", lines)

@@ -38,7 +38,7 @@ UBJSON), it lists the input columns and the type of prediction.`,
   tidemill inspect ratings.graph
   tidemill inspect model.onnx
   tidemill inspect node1 --json | jq -r .digest`,
-		Args: args(1, 1, "PATH"),
+		Args: argCountValidator(1, 1, "PATH"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			if info, err := os.Stat(given[0]); err == nil && info.Mode().IsRegular() {
 				return a.inspectFile(cmd.Context(), given[0])
@@ -48,13 +48,13 @@ UBJSON), it lists the input columns and the type of prediction.`,
 				return err
 			}
 			defer b.Close()
-			if isBackup, err := backup.Holds(cmd.Context(), b); err != nil {
+			if isBackup, err := backup.IsDestination(cmd.Context(), b); err != nil {
 				return err
 			} else if isBackup {
 				return a.listBackups(cmd.Context(), b, backup.ListOptions{Verify: verify})
 			}
 			bar := a.console().NewBar()
-			r, err := inspect.Look(cmd.Context(), b, inspect.Options{
+			r, err := inspect.ScanStore(cmd.Context(), b, inspect.Options{
 				Verify: verify, Progress: func(what string) { bar.Show(-1, "verifying "+what) },
 			})
 			bar.Done()
@@ -65,7 +65,7 @@ UBJSON), it lists the input columns and the type of prediction.`,
 			if _, err := os.Stat(filepath.Join(given[0], "stream")); err == nil && verify {
 				r.Unchecked = append(r.Unchecked, "the rows in the folder stream; a node checks them when it reads them")
 			}
-			if err := a.result(r, func(w io.Writer) { showStore(w, r) }); err != nil {
+			if err := a.printResult(r, func(w io.Writer) { showStore(w, r) }); err != nil {
 				return err
 			}
 			if n := len(r.Damage); n > 0 {
@@ -128,7 +128,7 @@ func showStore(w io.Writer, r *inspect.Report) {
 		fmt.Fprintf(w, "store files checked: %s; all checksums match\n", display.Count(int64(r.Checked)))
 	}
 	if n := len(r.LeftOver); n > 0 {
-		fmt.Fprintf(w, "not checked: files that no record names, such as %s: %d (they are being written, left from failed attempts, or not Tidemill's)\n", display.Cell(r.LeftOver[0]), n)
+		fmt.Fprintf(w, "not checked: files that no record names, such as %s: %d (they are being written, left from failed attempts, or not Tidemill's)\n", display.EscapeCell(r.LeftOver[0]), n)
 	}
 	for _, part := range r.Unchecked {
 		fmt.Fprintf(w, "not checked: %s\n", part)

@@ -45,7 +45,7 @@ func (a *app) inspectFile(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	return a.result(graphReport{f.Hash, f.Manifest}, func(w io.Writer) { showGraph(w, f) })
+	return a.printResult(graphReport{f.Hash, f.Manifest}, func(w io.Writer) { showGraph(w, f) })
 }
 
 // inspectExported verifies an exported model and describes it.
@@ -54,7 +54,7 @@ func (a *app) inspectExported(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	return a.result(out, func(w io.Writer) {
+	return a.printResult(out, func(w io.Writer) {
 		fmt.Fprintln(w, "an exported Tidemill model; its files match their checksums")
 		showExported(w, out)
 	})

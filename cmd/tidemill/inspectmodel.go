@@ -29,7 +29,7 @@ func (a *app) inspectModel(name string, data []byte) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	r := modelReport{Maker: m.Maker, Predicts: m.Says(), Classes: m.Classes}
+	r := modelReport{Maker: m.Maker, Predicts: m.DescribeOutput(), Classes: m.Classes}
 	for _, in := range m.Inputs {
 		c := modelColumn{in.Name, "number", in.Categories}
 		switch {
@@ -40,7 +40,7 @@ func (a *app) inspectModel(name string, data []byte) error {
 		}
 		r.Columns = append(r.Columns, c)
 	}
-	return a.result(r, func(w io.Writer) { showModel(w, &r) })
+	return a.printResult(r, func(w io.Writer) { showModel(w, &r) })
 }
 
 func showModel(w io.Writer, r *modelReport) {
@@ -53,15 +53,15 @@ func showModel(w io.Writer, r *modelReport) {
 	for i, c := range r.Columns {
 		takes := c.Takes
 		if len(c.Categories) > 0 {
-			takes = firstOf(c.Categories, 8)
+			takes = joinTruncated(c.Categories, 8)
 		}
 		rows = append(rows, []string{fmt.Sprint(i + 1), cmp.Or(c.Name, "–"), takes})
 	}
 	display.Table(w, "INPUT COLUMN TYPE", rows)
 }
 
-// firstOf joins strings with commas, up to the given limit. It appends the number of strings that were left out.
-func firstOf(all []string, most int) string {
+// joinTruncated joins strings with commas, up to the given limit. It appends the number of strings that were left out.
+func joinTruncated(all []string, most int) string {
 	if len(all) <= most {
 		return strings.Join(all, ", ")
 	}

@@ -39,7 +39,7 @@ var otherVerbs = map[string]string{
 func newJob(a *app) *cobra.Command {
 	var (
 		p      connect.Target
-		u      jobctl.Condition
+		u      jobctl.WaitCondition
 		why    string
 		budget string
 		replay replayFlags
@@ -65,7 +65,7 @@ func newJob(a *app) *cobra.Command {
   tidemill job clicks wait --state finished --timeout 10m
   tidemill job clicks replay-dead --reason label
   tidemill job clicks savepoint before-holidays --why "known good"`,
-		Args: args(1, 3, "NAME"),
+		Args: argCountValidator(1, 3, "NAME"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			verb := "show"
 			if len(given) > 1 {
@@ -94,7 +94,7 @@ func newJob(a *app) *cobra.Command {
 			if err := replay.validate(verb); err != nil {
 				return err
 			}
-			label, err := labelOf(verb, given)
+			label, err := savepointName(verb, given)
 			if err != nil {
 				return err
 			}
@@ -120,7 +120,7 @@ func newJob(a *app) *cobra.Command {
 			case yaml || inSQL:
 				return a.printJobFile(ctx, c, name, inSQL)
 			case strings.Contains(verb, "savepoint"):
-				return a.savepoint(ctx, c, name, verb, label, why)
+				return a.runSavepointVerb(ctx, c, name, verb, label, why)
 			case verb == jobs.VerbReplayDead:
 				return a.replayDead(ctx, c, name, replay)
 			case verb == "watch":

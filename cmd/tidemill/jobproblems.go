@@ -35,8 +35,8 @@ func listProblems(w io.Writer, list []jobs.Status) {
 	}
 }
 
-// reasonOf returns the entry of a job in the column REASON.
-func reasonOf(j *jobs.Status) string {
+// jobReason returns the entry of a job in the column REASON.
+func jobReason(j *jobs.Status) string {
 	if problems := j.ListProblems(); j.Reason == "" && len(problems) > 0 {
 		return strings.ToLower(problems[0].Title)
 	}

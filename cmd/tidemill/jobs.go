@@ -25,21 +25,21 @@ For a regression, all three losses are the RMSE. A job without a label shows its
 their budget instead. The problems of all jobs follow the table.`,
 		Example: `  tidemill jobs
   tidemill jobs --json | jq -r .job`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := p.Connect()
 			if err != nil {
 				return err
 			}
 			defer c.Close()
-			list, err := connect.Call(cmd.Context(), c, c.Jobs.List)
+			list, err := connect.CallWithRetry(cmd.Context(), c, c.Jobs.List)
 			if err != nil {
 				return err
 			}
 			if a.json {
 				return printEach(a, list)
 			}
-			listJobs(a.text(), list)
+			listJobs(a.textWriter(), list)
 			return nil
 		},
 	}
@@ -56,13 +56,13 @@ func listJobs(w io.Writer, list []jobs.Status) {
 	early := false // true if some job's loss was measured before its label delay had passed since training
 	for _, j := range list {
 		if p := j.Pipe; p != nil {
-			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, display.Count(j.Examples), "–", "–", "–", "–", "–", reasonOf(&j)})
+			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, display.Count(j.Examples), "–", "–", "–", "–", "–", jobReason(&j)})
 			continue
 		}
 		if a := j.Alerts; a != nil {
 			rows = append(rows, []string{
 				j.Job, j.State, j.Topic, display.Count(j.Examples), display.Version(j.Champion),
-				"alerts " + progress.OneIn(a.Rate()), "budget " + progress.OneIn(a.Budget.Share()), "–", "–", reasonOf(&j),
+				"alerts " + progress.FormatAlertRate(a.Rate()), "budget " + progress.FormatAlertRate(a.Budget.Share()), "–", "–", jobReason(&j),
 			})
 			continue
 		}
@@ -73,7 +73,7 @@ func listJobs(w io.Writer, list []jobs.Status) {
 		u := numtext.LossUnit{Regression: j.Regression}
 		loss, baseline := "–", "–"
 		if s := j.Served; s != nil {
-			loss, baseline = display.Short(u.Of(s.Loss)), display.Short(u.Of(s.Baseline))
+			loss, baseline = display.Short(u.ConvertLoss(s.Loss)), display.Short(u.ConvertLoss(s.Baseline))
 			if j.Regression {
 				loss = "RMSE " + loss
 			}
@@ -83,7 +83,7 @@ func listJobs(w io.Writer, list []jobs.Status) {
 		}
 		rows = append(rows, []string{
 			j.Job, j.State, j.Topic, display.Count(j.Examples), display.Version(j.Champion), loss, baseline,
-			measure(j.Recent.Examples, u.Of(j.Recent.Loss)), accuracy, reasonOf(&j),
+			formatMetric(j.Recent.Examples, u.ConvertLoss(j.Recent.Loss)), accuracy, jobReason(&j),
 		})
 	}
 	display.Table(w, "JOB STATE TOPIC EXAMPLES LIVE SERVED-LOSS BASELINE PROGRESSIVE ACCURACY REASON", rows)
@@ -93,8 +93,8 @@ func listJobs(w io.Writer, list []jobs.Status) {
 	listProblems(w, list)
 }
 
-// measure formats a metric x that was measured on n examples, or returns a dash if n is 0.
-func measure(n int64, x float64) string {
+// formatMetric formats a metric x that was measured on n examples, or returns a dash if n is 0.
+func formatMetric(n int64, x float64) string {
 	if n == 0 {
 		return "–"
 	}

@@ -21,7 +21,7 @@ func showJob(w io.Writer, st jobs.Status) {
 		fmt.Fprintf(w, ": %s", errtext.WithoutKind(st.Reason))
 	}
 	fmt.Fprintln(w)
-	row := fields(w, 11)
+	row := fieldPrinter(w, 11)
 	problems := st.ListProblems()
 	showProblems(w, problems)
 	if st.Pipe != nil {
@@ -100,18 +100,18 @@ func showJob(w io.Writer, st jobs.Status) {
 func showProgressive(row func(name, format string, args ...any), st jobs.Status) {
 	u := numtext.LossUnit{Regression: st.Regression}
 	if p := st.Progress; p.Examples > 0 {
-		s := fmt.Sprintf("%s %s (baseline %s)", u.Name(), display.Number(u.Of(p.Loss)), display.Number(u.Of(p.PriorLoss)))
+		s := fmt.Sprintf("%s %s (baseline %s)", u.Name(), display.Number(u.ConvertLoss(p.Loss)), display.Number(u.ConvertLoss(p.PriorLoss)))
 		if p.Accuracy > 0 {
 			s += fmt.Sprintf(", accuracy %s (repeating the last label %s)", display.Number(p.Accuracy), display.Number(p.NoChangeAccuracy))
 		}
-		row("progressive", "%s%s over all examples", s, auc(p))
+		row("progressive", "%s%s over all examples", s, aucSuffix(p))
 	}
 	if p := st.Recent; p.Examples > 0 {
-		s := u.Name() + " " + display.Number(u.Of(p.Loss))
+		s := u.Name() + " " + display.Number(u.ConvertLoss(p.Loss))
 		if p.Accuracy > 0 {
 			s += ", accuracy " + display.Number(p.Accuracy)
 		}
-		row("", "%s%s over the last %s", s, auc(p), display.Count(p.Examples))
+		row("", "%s%s over the last %s", s, aucSuffix(p), display.Count(p.Examples))
 	}
 }
 
@@ -143,13 +143,13 @@ func jobLine(st jobs.Status) string {
 	}
 	u := numtext.LossUnit{Regression: st.Regression}
 	if f := st.Served; f != nil {
-		s += fmt.Sprintf("  served %s %s, baseline %s", u.Name(), display.Short(u.Of(f.Loss)), display.Short(u.Of(f.Baseline)))
+		s += fmt.Sprintf("  served %s %s, baseline %s", u.Name(), display.Short(u.ConvertLoss(f.Loss)), display.Short(u.ConvertLoss(f.Baseline)))
 		if !f.AtDelay {
 			s += " (not at the label delay)"
 		}
 	}
 	if r := st.Recent; r.Examples > 0 {
-		s += "  progressive " + u.Name() + " " + display.Number(u.Of(r.Loss))
+		s += "  progressive " + u.Name() + " " + display.Number(u.ConvertLoss(r.Loss))
 		if r.Accuracy > 0 {
 			s += "  accuracy " + display.Number(r.Accuracy)
 		}
@@ -157,8 +157,8 @@ func jobLine(st jobs.Status) string {
 	return s
 }
 
-// auc formats a report's AUC as a suffix, or returns "" if the label is not binary.
-func auc(p progress.Report) string {
+// aucSuffix formats a report's AUC as a suffix, or returns "" if the label is not binary.
+func aucSuffix(p progress.Report) string {
 	if p.AUC == 0 {
 		return ""
 	}

@@ -22,7 +22,7 @@ func (a *app) printJobFile(ctx context.Context, c *connect.Cluster, name string,
 	if inSQL {
 		key = "sql"
 	}
-	return a.result(map[string]string{key: text}, func(io.Writer) { fmt.Fprint(a.out, text) })
+	return a.printResult(map[string]string{key: text}, func(io.Writer) { fmt.Fprint(a.out, text) })
 }
 
 // controlJob shows, pauses, resumes, finishes or cancels a job, and prints its status.
@@ -31,7 +31,7 @@ func (a *app) controlJob(ctx context.Context, c *connect.Cluster, name, verb, bu
 	if err != nil {
 		return err
 	}
-	return a.result(st, func(w io.Writer) {
+	return a.printResult(st, func(w io.Writer) {
 		showJob(w, st)
 		showChoice(w, st.Choice)
 	})
@@ -53,7 +53,7 @@ func (a *app) watch(ctx context.Context, c *connect.Cluster, name string) error 
 		case out.Terminal != nil:
 			b.Show(-1, line)
 		default:
-			fmt.Fprintln(a.text(), line)
+			fmt.Fprintln(a.textWriter(), line)
 		}
 		last = line
 		return err
@@ -63,20 +63,20 @@ func (a *app) watch(ctx context.Context, c *connect.Cluster, name string) error 
 	})
 	b.Done()
 	if tidemill.JobOver(st.State) && !a.json {
-		showJob(a.text(), st)
+		showJob(a.textWriter(), st)
 	}
 	return err
 }
 
 // wait waits for a condition, and then prints the job's status.
-func (a *app) wait(ctx context.Context, c *connect.Cluster, name string, until jobctl.Condition) error {
+func (a *app) wait(ctx context.Context, c *connect.Cluster, name string, until jobctl.WaitCondition) error {
 	b := a.console().NewBar()
 	st, err := jobctl.Wait(ctx, c, name, until, func(st jobs.Status) { b.Show(-1, jobLine(st)) })
 	b.Done()
 	if err != nil {
 		return err
 	}
-	return a.result(st, func(w io.Writer) { showJob(w, st) })
+	return a.printResult(st, func(w io.Writer) { showJob(w, st) })
 }
 
 // replayFlags selects the dead letters that job NAME replay-dead trains on.
@@ -97,13 +97,13 @@ func (f *replayFlags) validate(verb string) error {
 
 // replayDead sends dead letters back to training, and prints the counts.
 func (a *app) replayDead(ctx context.Context, c *connect.Cluster, name string, f replayFlags) error {
-	st, err := connect.Call(ctx, c, func(ctx context.Context) (jobs.ReplayStatus, error) {
+	st, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (jobs.ReplayStatus, error) {
 		return c.Jobs.Replay(ctx, name, f.reason, f.limit)
 	})
 	if err != nil {
 		return err
 	}
-	return a.result(st, func(w io.Writer) {
+	return a.printResult(st, func(w io.Writer) {
 		fmt.Fprintf(w, "%s rows are trained again", display.Count(int64(st.Replayed)))
 		if st.Partition >= 0 {
 			fmt.Fprintf(w, ", read from topic %s as partition %d of the job", st.Topic, st.Partition)

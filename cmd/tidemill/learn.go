@@ -51,12 +51,12 @@ of the predictions) and stages (the seconds of read, start, store, choose, train
 		Example: `  tidemill learn clicks.csv --label clicked
   tidemill learn monday.parquet tuesday.parquet --label price --exit --json
   tidemill learn logins.csv --anomalies --by user --output scored.csv`,
-		Args: args(1, -1, "FILE"),
+		Args: argCountValidator(1, -1, "FILE"),
 		RunE: func(cmd *cobra.Command, given []string) (err error) {
 			if err := l.Job.Check(); err != nil {
 				return err
 			}
-			if given, err = input.Expand(given); err != nil {
+			if given, err = input.ExpandPaths(given); err != nil {
 				return err
 			}
 			if err := input.Check(given); err != nil {
@@ -90,7 +90,7 @@ of the predictions) and stages (the seconds of read, start, store, choose, train
 	fl.BoolVar(&l.Table.Read.FillShort, "fill-short", false, "accept csv and tsv rows with too few fields; the missing last fields are empty")
 	fl.StringVar(&l.Node.LogLevel, "log-level", "error", "log level of the node that this command starts: debug, info, warn or error")
 	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions(start.LogLevels, cobra.ShellCompDirectiveNoFileComp))
-	group(cmd, inputGroup, "format", "schema", "fill-short")
-	group(cmd, serverGroup, "log-level")
+	groupFlags(cmd, inputGroup, "format", "schema", "fill-short")
+	groupFlags(cmd, serverGroup, "log-level")
 	return cmd
 }

@@ -19,7 +19,7 @@ func (a *app) printLearned(r *learn.Result, label string) error {
 	for i := range r.Notes {
 		r.Notes[i] = a.commands.rewrite(r.Notes[i])
 	}
-	return a.result(r, func(w io.Writer) {
+	return a.printResult(r, func(w io.Writer) {
 		showChoice(w, r.Status.Choice)
 		for _, n := range r.RunNotes {
 			display.Paragraph(w, "  note: ", n)
@@ -43,13 +43,13 @@ func showFigures(w io.Writer, r *learn.Result, label string) {
 		display.Paragraph(w, "  served       ", r.Served.String())
 	}
 	p, u := r.Status.Progress, numtext.LossUnit{Regression: r.Task == tidemill.Regression}
-	fmt.Fprintf(w, "  progressive  %s %s, baseline %s (ratio %.3f), on all rows, each predicted just before it was trained on\n", u.Name(), display.Short(u.Of(r.Loss)), display.Short(u.Of(r.ConstantLoss)), u.Ratio(p.NE))
+	fmt.Fprintf(w, "  progressive  %s %s, baseline %s (ratio %.3f), on all rows, each predicted just before it was trained on\n", u.Name(), display.Short(u.ConvertLoss(r.Loss)), display.Short(u.ConvertLoss(r.ConstantLoss)), u.Ratio(p.NE))
 	if r.Task != tidemill.Regression {
 		fmt.Fprintf(w, "               accuracy %s; repeating the last label: %s\n", display.Percent(p.Accuracy), display.Percent(p.NoChangeAccuracy))
 	}
 	display.Paragraph(w, "", "\n"+r.Verdict)
 	if s := r.Served; s != nil && r.Task == tidemill.Regression {
-		fmt.Fprintf(w, "The RMSE of %q is %s; the baseline, which predicts the mean, has %s.\n", label, display.Short(u.Of(learn.ModelLoss(s))), display.Short(u.Of(s.Baseline)))
+		fmt.Fprintf(w, "The RMSE of %q is %s; the baseline, which predicts the mean, has %s.\n", label, display.Short(u.ConvertLoss(learn.ModelLoss(s))), display.Short(u.ConvertLoss(s.Baseline)))
 	}
 	fmt.Fprint(w, r.LeakWarning)
 }

@@ -16,7 +16,7 @@ import (
 func main() {
 	gcpace.Start()
 	rpc.KeepBuffers()
-	rpc.UnpackInTurn()
+	rpc.LimitDecompression()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// The first signal starts a graceful shutdown. Signals then get their default handling back, so that a second one ends
 	// the process at once.
@@ -27,7 +27,7 @@ func main() {
 // run executes one command line and returns the exit code. When ctx ends, the command shuts down gracefully.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	stdout, stderr = display.Escaper{W: stdout}, display.Escaper{W: stderr}
-	a := &app{in: stdin, out: stdout, err: stderr, commands: commands{program: programName(os.Args[0])}}
+	a := &app{in: stdin, out: stdout, err: stderr, commands: commandRewriter{program: programName(os.Args[0])}}
 	root := newRoot(a)
 	root.SetArgs(args)
 	root.SetIn(stdin)
@@ -44,7 +44,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		a.json = a.json || hasJSON(args)
 	}
 	if !errors.Is(err, errReported) {
-		a.fail(err)
+		a.printError(err)
 	}
 	return exitCode(err)
 }

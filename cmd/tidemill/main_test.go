@@ -62,7 +62,7 @@ func TestExitCodes(t *testing.T) {
 		}
 		var out, text bytes.Buffer
 		a := &app{out: &out, err: &text, json: true}
-		a.fail(c.err)
+		a.printError(c.err)
 		var o struct{ Error, Kind string }
 		if err := json.Unmarshal(out.Bytes(), &o); err != nil || o.Kind != c.kind || o.Error == "" {
 			t.Errorf("%v: printed %s, want kind %s", c.err, out.String(), c.kind)
@@ -119,7 +119,7 @@ func TestWatchSaysWhyAJobStands(t *testing.T) {
 func TestUsageArguments(t *testing.T) {
 	cmd := &cobra.Command{Use: "c A B…"}
 	for n, want := range map[int]string{0: "A and B are missing", 1: "B is missing", 2: ""} {
-		err := args(2, -1, "A", "B")(cmd, make([]string, n))
+		err := argCountValidator(2, -1, "A", "B")(cmd, make([]string, n))
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%d arguments: %v, want %q", n, err, want)
 		}

@@ -22,7 +22,7 @@ func newNodes(a *app) *cobra.Command {
 version, the number of partitions and shards of running jobs that it owns, and the rows per second
 requested from its shards. If a node cannot connect to other nodes, these are listed too.`,
 		Example: `  tidemill nodes --server 10.0.0.5:7947`,
-		Args:    args(0, 0),
+		Args:    argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := p.Connect()
 			if err != nil {
@@ -36,7 +36,7 @@ requested from its shards. If a node cannot connect to other nodes, these are li
 			if a.json {
 				return printEach(a, all)
 			}
-			showNodes(a.text(), all)
+			showNodes(a.textWriter(), all)
 			return nil
 		},
 	}

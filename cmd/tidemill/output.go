@@ -14,7 +14,7 @@ import (
 
 // terminal returns the file behind w and the terminal's width. The file is nil if w is not a terminal.
 func terminal(w io.Writer) (*os.File, int) {
-	f, ok := display.Raw(w).(*os.File)
+	f, ok := display.UnescapedWriter(w).(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return nil, 0
 	}
@@ -46,11 +46,11 @@ func printEach[T any](a *app, list []T) error {
 
 // typeText formats the name of a column's type. Arrow's large strings, which pandas writes, are shown as text.
 func typeText(name string) string {
-	return display.Cell(strings.ReplaceAll(name, "large_utf8", "text"))
+	return display.EscapeCell(strings.ReplaceAll(name, "large_utf8", "text"))
 }
 
-// fields returns a function that prints a name and its value as one row of an indented list. Names are padded to width.
-func fields(w io.Writer, width int) func(name, format string, args ...any) {
+// fieldPrinter returns a function that prints a name and its value as one row of an indented list. Names are padded to width.
+func fieldPrinter(w io.Writer, width int) func(name, format string, args ...any) {
 	return func(name, format string, args ...any) {
 		display.Paragraph(w, fmt.Sprintf("  %-*s ", width, name), errtext.WithoutKind(fmt.Sprintf(format, args...)))
 	}

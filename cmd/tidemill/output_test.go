@@ -58,7 +58,7 @@ func TestErrorsEndWithTheirRemedy(t *testing.T) {
 	fromOlderNode := &rpc.Error{Kind: tidemill.ErrConflict, Message: local.Error()}
 	for _, err := range []error{local, rpc.FromStatus(rpc.ToStatus(local)), fromOlderNode} {
 		var out, errs strings.Builder
-		(&app{out: &out, err: &errs, json: true}).fail(err)
+		(&app{out: &out, err: &errs, json: true}).printError(err)
 		if errs.String() != "tidemill: "+text+"\n" || out.String() != `{"error":"`+text+`","kind":"conflict"}`+"\n" {
 			t.Errorf("%v is printed as %q and %q", err, &errs, &out)
 		}

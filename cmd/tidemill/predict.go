@@ -45,7 +45,7 @@ topic's rows before it, as tidemill evaluate does.`,
   tidemill predict fraud --file yesterday.csv --replay
   tidemill predict sales --file next-week.csv --quantiles 0.1,0.9
   tail -n 5 events.jsonl | tidemill predict clicks@7 --format jsonl`,
-		Args: args(1, 1, "MODEL[@V]"),
+		Args: argCountValidator(1, 1, "MODEL[@V]"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			r.Model, r.Stdin, r.Console = given[0], a.in, a.console()
 			return a.predict(cmd.Context(), r, output)
@@ -77,8 +77,8 @@ func rowFlags(cmd *cobra.Command, r *predict.Options) {
 	fl.StringArrayVar(&r.Rows, "row", nil, "a row, COLUMN=VALUE,… or a JSON object (repeatable; quote values with commas as in csv)")
 	fl.StringVar(&r.Path, "file", "", "file with rows; - is the standard input")
 	fl.StringVar(&r.Format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
-	group(cmd, inputGroup, "format")
-	group(cmd, serverGroup, "serving")
+	groupFlags(cmd, inputGroup, "format")
+	groupFlags(cmd, serverGroup, "serving")
 }
 
 // predict prints the predictions of the rows, or writes them to the table output if that is not empty.
@@ -88,7 +88,7 @@ func (a *app) predict(ctx context.Context, o predict.Options, output string) err
 		if err != nil {
 			return err
 		}
-		return a.result(r, func(w io.Writer) {
+		return a.printResult(r, func(w io.Writer) {
 			fmt.Fprintf(w, "%s: %s rows with their predictions\n", r.Output, display.Count(r.Rows))
 		})
 	}
@@ -97,7 +97,7 @@ func (a *app) predict(ctx context.Context, o predict.Options, output string) err
 	}
 	// Print the header only with the first prediction, so that an error does not appear below an empty table.
 	begun := false
-	header := func(named []predict.Named) {
+	header := func(named []predict.NamedOutput) {
 		if !begun {
 			fmt.Fprint(a.out, "PREDICTION  ")
 			for _, n := range named {

@@ -85,7 +85,7 @@ func (n *incident) get(path string) string {
 // Each state in which a job or a model waits appears in job, jobs, doctor, the page, the metrics and an alert rule. Package
 // jobs tests the states that a single node cannot reach.
 func TestProblemsInAllViews(t *testing.T) {
-	testrun.Slow(t, "it starts a node for each problem")
+	testrun.SkipUnlessSlow(t, "it starts a node for each problem")
 	for _, c := range []struct {
 		name, kind, says string
 		roles            []string
@@ -120,7 +120,7 @@ func TestProblemsInAllViews(t *testing.T) {
 		{"damaged snapshot", wire.ProblemDamaged, "cannot be read", nil, func(n *incident) {
 			n.serve("train: {until_end: true}")
 			n.finish("m")
-			chain, err := snapshot.Snapshots(n.Bucket(), "m")
+			chain, err := snapshot.ManifestChain(n.Bucket(), "m")
 			if err != nil {
 				n.t.Fatal(err)
 			}
@@ -156,7 +156,7 @@ func TestProblemsInAllViews(t *testing.T) {
 			}
 			var state page.State
 			if err := json.Unmarshal([]byte(n.get("/page/state")), &state); err != nil ||
-				!slices.ContainsFunc(state.Wrong, func(a page.Trouble) bool {
+				!slices.ContainsFunc(state.Wrong, func(a page.Alert) bool {
 					return a.Model == "m" && a.Title == p.Title && strings.Contains(a.What, c.says)
 				}) {
 				t.Errorf("the page shows %+v: %v", state.Wrong, err)

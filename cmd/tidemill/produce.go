@@ -62,9 +62,9 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
   zcat events.jsonl.gz | tidemill produce events - --id events-2026 --format jsonl`,
 		Args: func(cmd *cobra.Command, given []string) error {
 			if check {
-				return args(1, -1, "FILE")(cmd, given)
+				return argCountValidator(1, -1, "FILE")(cmd, given)
 			}
-			return args(2, -1, "TOPIC", "FILE")(cmd, given)
+			return argCountValidator(2, -1, "TOPIC", "FILE")(cmd, given)
 		},
 		RunE: func(cmd *cobra.Command, given []string) (err error) {
 			cfg.Read.Format = file.Format(format)
@@ -83,7 +83,7 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 					return tidemill.Invalid("standard input (-) and files cannot be combined", "give one or the other")
 				}
 				cfg.Stdin = a.in
-			} else if cfg.Files, err = input.Expand(given[1:]); err != nil {
+			} else if cfg.Files, err = input.ExpandPaths(given[1:]); err != nil {
 				return err
 			}
 			if schema != "" {
@@ -126,9 +126,9 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 	fl.IntVar(&cfg.BatchRows, "batch", 0, "maximum rows per append (default 4096)")
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions([]string{"csv", "tsv", "jsonl", "libsvm", "vw", "arrow", "parquet"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("key", cobra.NoFileCompletions)
-	group(cmd, inputGroup, "format", "schema", "fill-short")
-	group(cmd, serverGroup, "server")
-	group(cmd, kafkaGroup, "kafka-replicas")
+	groupFlags(cmd, inputGroup, "format", "schema", "fill-short")
+	groupFlags(cmd, serverGroup, "server")
+	groupFlags(cmd, kafkaGroup, "kafka-replicas")
 	return cmd
 }
 
@@ -141,10 +141,10 @@ func (a *app) printProduced(res *ingest.Result, cfg *produce.Config) error {
 		a.notef("warning: %s had no effect on the %s rows that the topic holds already. To read them differently, produce into a new topic",
 			strings.Join(flags, ", "), display.Count(res.Skipped))
 	}
-	return a.result(res, func(w io.Writer) {
+	return a.printResult(res, func(w io.Writer) {
 		fmt.Fprintf(w, "topic %s, partitions: %d\n", res.Topic, res.Partitions)
 		for _, c := range res.Schema {
-			fmt.Fprintf(w, "  %s: %s\n", display.Cell(c.Name), typeText(c.Type))
+			fmt.Fprintf(w, "  %s: %s\n", display.EscapeCell(c.Name), typeText(c.Type))
 		}
 		fmt.Fprintf(w, "%s rows produced, %s were there already, %s malformed, in %.1f s\n", display.Count(res.Rows), display.Count(res.Skipped), display.Count(res.Bad), res.Seconds)
 	})

@@ -15,7 +15,7 @@ import (
 
 // checkOnly prints how each file would be parsed. It fails if any row would be refused.
 func (a *app) checkOnly(ctx context.Context, files []string, opts file.Options) error {
-	files, err := input.Expand(files)
+	files, err := input.ExpandPaths(files)
 	if err != nil {
 		return err
 	}
@@ -28,7 +28,7 @@ func (a *app) checkOnly(ctx context.Context, files []string, opts file.Options) 
 		if err != nil {
 			return err
 		}
-		if err := a.result(l, func(w io.Writer) { showFileReport(w, l) }); err != nil {
+		if err := a.printResult(l, func(w io.Writer) { showFileReport(w, l) }); err != nil {
 			return err
 		}
 		if l.Bad > 0 && bad == nil {
@@ -56,21 +56,21 @@ func showFileReport(w io.Writer, l *ingest.FileReport) {
 			settings = append(settings, "no header")
 		}
 	}
-	fmt.Fprintf(w, "%s: %s\n", display.Cell(l.File), strings.Join(settings, ", "))
+	fmt.Fprintf(w, "%s: %s\n", display.EscapeCell(l.File), strings.Join(settings, ", "))
 	lines := make([][]string, 0, len(l.Columns))
 	for _, c := range l.Columns {
 		lines = append(lines, []string{c.Name, typeText(c.Type), display.Clip(strings.Join(c.Samples, " · "), 48), c.Note})
 	}
 	display.Table(w, "COLUMN TYPE VALUES NOTE", lines)
 	for _, d := range l.Warnings {
-		fmt.Fprintln(w, "ambiguous:", display.Cell(d))
+		fmt.Fprintln(w, "ambiguous:", display.EscapeCell(d))
 	}
 	fmt.Fprintf(w, "%s rows would be produced, %s refused\n", display.Count(l.Rows), display.Count(l.Bad))
 	for _, r := range l.Refused {
 		if r.Line > 0 {
-			fmt.Fprintf(w, "  line %d: %s\n", r.Line, display.Cell(r.What))
+			fmt.Fprintf(w, "  line %d: %s\n", r.Line, display.EscapeCell(r.What))
 		} else {
-			fmt.Fprintf(w, "  %s\n", display.Cell(r.What))
+			fmt.Fprintf(w, "  %s\n", display.EscapeCell(r.What))
 		}
 	}
 	if l.Bad > 0 && l.Refused[0].Remedy != "" {

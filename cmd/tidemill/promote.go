@@ -27,7 +27,7 @@ serves the newest version again. If the job sets gate.prove to not_worse or harm
 only until the gate publishes a newer one.`,
 		Example: `  tidemill promote clicks@12 --why "holiday traffic, agreed with the team"
   tidemill promote clicks --newest --why "the holidays are over"`,
-		Args: args(1, 1, "MODEL@V"),
+		Args: argCountValidator(1, 1, "MODEL@V"),
 	})
 }
 
@@ -41,7 +41,7 @@ one. The user and the reason are recorded permanently.
 Training continues. The earlier version serves until you run ` + "`tidemill promote MODEL --newest`" + `.
 If the job sets gate.prove to not_worse or harm, it serves until the gate publishes a newer version.`,
 		Example: `  tidemill rollback clicks --why "complaints since noon"`,
-		Args:    args(1, 1, "MODEL"),
+		Args:    argCountValidator(1, 1, "MODEL"),
 	})
 }
 
@@ -75,13 +75,13 @@ func (a *app) manualOverride(verb string, cmd *cobra.Command) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		order := judge.Order{Kind: verb, Model: model, Version: n, By: connect.Operator(), Why: why}
+		order := judge.Order{Kind: verb, Model: model, Version: n, By: connect.UserName(), Why: why}
 		rec, err := connect.CallJudge(cmd.Context(), c, verb, map[string]string{"model": model, "version": version, "why": why},
 			func(ctx context.Context) (tidemill.Champion, error) { return c.Judge.ByHand(ctx, order) })
 		if err != nil {
 			return err
 		}
-		return a.result(rec, func(w io.Writer) {
+		return a.printResult(rec, func(w io.Writer) {
 			fmt.Fprintf(w, "version %d of %s serves now: %s\n", rec.Version, rec.Model, championChange(&rec))
 		})
 	}

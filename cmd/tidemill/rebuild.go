@@ -45,7 +45,7 @@ Snapshots come from --store, or else from the node named by --server or --data-d
 role stream.`,
 		Example: `  tidemill rebuild clicks@12
   tidemill rebuild clicks@12 --since 0 --json | jq -r .outcome`,
-		Args: args(1, 1, "MODEL[@V]"),
+		Args: argCountValidator(1, 1, "MODEL[@V]"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			model, version, err := parse.Model(given[0])
 			if err != nil {
@@ -66,7 +66,7 @@ role stream.`,
 			if err != nil {
 				return err
 			}
-			if err := a.result(r, func(w io.Writer) { showRebuilt(w, r) }); err != nil {
+			if err := a.printResult(r, func(w io.Writer) { showRebuilt(w, r) }); err != nil {
 				return err
 			}
 			if r.Outcome != rebuild.Same {
@@ -86,7 +86,7 @@ role stream.`,
 }
 
 func showRebuilt(w io.Writer, r *rebuild.Result) {
-	row := fields(w, 9)
+	row := fieldPrinter(w, 9)
 	switch r.Outcome {
 	case rebuild.Same:
 		fmt.Fprintf(w, "version %d of %s was rebuilt, and is identical bit for bit\n", r.Version, r.Model)

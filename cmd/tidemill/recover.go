@@ -27,13 +27,13 @@ rows are removed from DIR. Topics that jobs write are left to those jobs.
 The active stream is the one in favour of which the cluster refused DIR, unless --stream-url names
 another. Use tidemill doctor to list the rows first.`,
 		Example: `  tidemill recover /mnt/old-disk/tidemill`,
-		Args:    args(1, 1, "DIR"),
+		Args:    argCountValidator(1, 1, "DIR"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			n, err := backupctl.Recover(cmd.Context(), &p, url, given[0])
+			n, err := backupctl.RecoverRows(cmd.Context(), &p, url, given[0])
 			if err != nil {
 				return err
 			}
-			return a.result(recovered{n}, func(w io.Writer) { fmt.Fprintf(w, "%s rows added\n", display.Count(n)) })
+			return a.printResult(recoverResult{n}, func(w io.Writer) { fmt.Fprintf(w, "%s rows added\n", display.Count(n)) })
 		},
 	}
 	streamFlags(cmd, &p, &url)
@@ -41,6 +41,6 @@ another. Use tidemill doctor to list the rows first.`,
 	return cmd
 }
 
-type recovered struct {
+type recoverResult struct {
 	Rows int64 `json:"rows"`
 }

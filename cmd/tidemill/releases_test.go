@@ -41,7 +41,7 @@ func openRelease(t *testing.T, dir string) {
 	began := manifestFormats(t, data)
 	ctx := t.Context()
 	n := launchtest.StartChild(t, launch.Command{Program: "tidemill", DataDir: data}) // TestMain puts this program on the PATH
-	launchtest.Ready(t, n)
+	launchtest.WaitReady(t, n)
 	command := func(line string) (string, error) {
 		args := strings.Fields(line)
 		for i, a := range args {

@@ -30,7 +30,7 @@ job's condition and the values of the --by column, but no other data from the ro
 		Example: `  tidemill report churn --html churn.html
   tidemill report churn last-month.csv --by country --html churn.html
   tidemill report churn --json`,
-		Args: args(1, 2, "MODEL[@V]", "FILE|TOPIC"),
+		Args: argCountValidator(1, 2, "MODEL[@V]", "FILE|TOPIC"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			if len(given) > 1 {
 				f.rows.Path = given[1]
@@ -56,7 +56,7 @@ job's condition and the values of the --by column, but no other data from the ro
 					return err
 				}
 			}
-			return a.result(r, func(w io.Writer) { fmt.Fprintf(w, "the report on %s is in %s\n", r.Model, page) })
+			return a.printResult(r, func(w io.Writer) { fmt.Fprintf(w, "the report on %s is in %s\n", r.Model, page) })
 		},
 	}
 	f.add(cmd)

@@ -28,7 +28,7 @@ snapshot in the backup. Serving replicas that kept running load the versions in 
 		Example: `  tidemill restore /mnt/backup/tidemill --data-dir data/stream
   tidemill restore /mnt/backup/tidemill --data-dir data/stream --at 2026-12-24T06:00:00Z
   tidemill restore /mnt/backup/tidemill --data-dir data/node --stream nats://10.0.0.5:4222`,
-		Args: args(1, 1, "PLACE"),
+		Args: argCountValidator(1, 1, "PLACE"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			if o.StreamURL == "" && (o.Replicas != 0 || o.Target.Access != broker.Access{}) {
 				return tidemill.Invalid("the flags --stream-… are for an external NATS cluster", "name it with --stream")
@@ -45,7 +45,7 @@ snapshot in the backup. Serving replicas that kept running load the versions in 
 			for _, missing := range r.MissingRows {
 				a.notef("cannot resume: %s", missing)
 			}
-			return a.result(r, func(w io.Writer) {
+			return a.printResult(r, func(w io.Writer) {
 				fmt.Fprintf(w, "cluster %s as of %s: %s files, %s appends, %.1f MiB\nstart it with `tidemill start` and %s\n",
 					r.Cluster, display.Time(r.At), display.Count(int64(r.Blobs)), display.Count(r.Messages), float64(r.Bytes)/(1<<20), flags)
 			})
@@ -61,6 +61,6 @@ snapshot in the backup. Serving replicas that kept running load the versions in 
 	f.IntVar(&o.Replicas, "stream-replicas", 0, "with --stream: replicas of each topic (default 3, or 1 if the cluster has fewer servers)")
 	accessFlags(cmd, &o.Target.Access)
 	securityFlags(cmd, &o.Target.Security)
-	group(cmd, natsGroup, "stream", "stream-url", "stream-replicas")
+	groupFlags(cmd, natsGroup, "stream", "stream-url", "stream-replicas")
 	return cmd
 }

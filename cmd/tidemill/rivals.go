@@ -26,7 +26,7 @@ on. LOSS is the log loss, or the RMSE of a regression. BASELINE is the loss of t
 prediction for the same rows.`,
 		Example: `  tidemill submit deeper.yaml --rival-of fraud
   tidemill rivals fraud`,
-		Args: args(1, 1, "MODEL"),
+		Args: argCountValidator(1, 1, "MODEL"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			model := given[0]
 			if err := snapshot.CheckName("model", model); err != nil {
@@ -42,7 +42,7 @@ prediction for the same rows.`,
 				return err
 			}
 			if !a.json {
-				listContenders(a.text(), model, all)
+				listContenders(a.textWriter(), model, all)
 				return nil
 			}
 			return printEach(a, all)

@@ -20,7 +20,7 @@ type app struct {
 	err      io.Writer // standard error, for notes, progress and logs
 	json     bool
 	running  bool // whether the command line was parsed successfully
-	commands commands
+	commands commandRewriter
 }
 
 // newRoot builds the command tree.
@@ -75,9 +75,9 @@ Exit codes: 0 success, 1 failure, 2 invalid input.`,
 	return root
 }
 
-// args returns a validator for the number of positional arguments, given its minimum and maximum. A negative maximum
+// argCountValidator returns a validator for the number of positional arguments, given its minimum and maximum. A negative maximum
 // means no limit. The names are those of the arguments in the usage line.
-func args(least, most int, names ...string) cobra.PositionalArgs {
+func argCountValidator(least, most int, names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, given []string) error {
 		if len(given) < least {
 			missing := names[min(len(given), len(names)-1):least]
@@ -104,10 +104,10 @@ func flagNames(cmd *cobra.Command) []string {
 	return names
 }
 
-// result prints a command's result. With --json it prints v as one line of JSON; otherwise it calls text.
-func (a *app) result(v any, text func(w io.Writer)) error {
+// printResult prints a command's result. With --json it prints v as one line of JSON; otherwise it calls text.
+func (a *app) printResult(v any, text func(w io.Writer)) error {
 	if !a.json {
-		text(a.text())
+		text(a.textWriter())
 		return nil
 	}
 	return a.printJSON(v)

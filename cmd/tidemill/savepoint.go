@@ -12,9 +12,9 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// labelOf returns the savepoint label, which is the third argument of `tidemill job`. The label is optional for the
+// savepointName returns the savepoint label, which is the third argument of `tidemill job`. The label is optional for the
 // verb savepoint and required for delete-savepoint. Other verbs take none.
-func labelOf(verb string, given []string) (string, error) {
+func savepointName(verb string, given []string) (string, error) {
 	if len(given) < 3 {
 		if verb == jobs.VerbDeleteSavepoint {
 			return "", tidemill.Invalid("delete-savepoint needs a label", "see tidemill job "+given[0]+" savepoints")
@@ -27,8 +27,8 @@ func labelOf(verb string, given []string) (string, error) {
 	return given[2], snapshot.CheckSavepoint(given[2])
 }
 
-// savepoint runs the verbs savepoint, savepoints and delete-savepoint.
-func (a *app) savepoint(ctx context.Context, c *connect.Cluster, job, verb, label, why string) error {
+// runSavepointVerb runs the verbs savepoint, savepoints and delete-savepoint.
+func (a *app) runSavepointVerb(ctx context.Context, c *connect.Cluster, job, verb, label, why string) error {
 	switch verb {
 	case jobs.VerbSavepoints:
 		all, err := connect.CallJob(ctx, c, job, c.Jobs.Savepoints)
@@ -38,14 +38,14 @@ func (a *app) savepoint(ctx context.Context, c *connect.Cluster, job, verb, labe
 		if a.json {
 			return printEach(a, all)
 		}
-		listSavepoints(a.text(), job, all)
+		listSavepoints(a.textWriter(), job, all)
 		return nil
 	case jobs.VerbDeleteSavepoint:
-		s, err := connect.Call(ctx, c, func(ctx context.Context) (snapshot.Savepoint, error) { return c.Jobs.DeleteSavepoint(ctx, job, label) })
+		s, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (snapshot.Savepoint, error) { return c.Jobs.DeleteSavepoint(ctx, job, label) })
 		if err != nil {
 			return err
 		}
-		return a.result(s, func(w io.Writer) {
+		return a.printResult(s, func(w io.Writer) {
 			if s.Problem != "" {
 				fmt.Fprintf(w, "savepoint %s of job %s, which was damaged, is deleted; its snapshot may be garbage-collected\n", s.Name, s.Job)
 				return
@@ -53,13 +53,13 @@ func (a *app) savepoint(ctx context.Context, c *connect.Cluster, job, verb, labe
 			fmt.Fprintf(w, "savepoint %s of job %s is deleted; snapshot %d may be garbage-collected\n", s.Name, s.Job, s.Snapshot)
 		})
 	}
-	st, err := connect.Call(ctx, c, func(ctx context.Context) (jobs.SavepointStatus, error) {
+	st, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (jobs.SavepointStatus, error) {
 		return c.Jobs.Savepoint(ctx, job, label, why)
 	})
 	if err != nil {
 		return err
 	}
-	return a.result(st, func(w io.Writer) {
+	return a.printResult(st, func(w io.Writer) {
 		s := st.Savepoint
 		fmt.Fprintf(w, "savepoint %s keeps snapshot %d of job %s: %s examples, digest %s\n", s.Name, s.Snapshot, s.Job, display.Count(s.Examples), s.Digest)
 		fmt.Fprintf(w, "start from it with: tidemill submit --from %s/%s JOB.yaml\n", s.Job, s.Name)

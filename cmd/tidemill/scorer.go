@@ -15,7 +15,7 @@ func newScorer() *cobra.Command {
 		Use:    start.ScorerCommand,
 		Short:  "Compute predictions for the node that started this process",
 		Hidden: true,
-		Args:   args(0, 0),
+		Args:   argCountValidator(0, 0),
 		RunE: func(*cobra.Command, []string) error {
 			return start.ServeScorer(lanes, memory)
 		},
@@ -28,7 +28,7 @@ func newScorer() *cobra.Command {
 // newTrial returns the hidden command that a trainer starts to test-run a graph in a separate process.
 func newTrial(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: start.TrialCommand, Short: "Test-run a graph (started by a trainer)", Hidden: true, Args: args(0, 0),
-		RunE: func(*cobra.Command, []string) error { return scorer.AnswerTrial(a.in, display.Raw(a.out)) },
+		Use: start.TrialCommand, Short: "Test-run a graph (started by a trainer)", Hidden: true, Args: argCountValidator(0, 0),
+		RunE: func(*cobra.Command, []string) error { return scorer.AnswerTrial(a.in, display.UnescapedWriter(a.out)) },
 	}
 }

@@ -16,14 +16,14 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	testscript.Main(m, map[string]func(){"tidemill": main})
 }
 
 func TestScript(t *testing.T) { runScripts(t, "testdata/script") }
 
 func TestSlowScript(t *testing.T) {
-	testrun.Slow(t, "each script trains several jobs, or waits for timeouts")
+	testrun.SkipUnlessSlow(t, "each script trains several jobs, or waits for timeouts")
 	runScripts(t, "testdata/script/slow")
 }
 
@@ -66,7 +66,7 @@ func runScripts(t *testing.T, dir string) {
 			if name != "long" {
 				return false, fmt.Errorf("unknown condition %q", name)
 			}
-			return testrun.Long(), nil
+			return testrun.IsLong(), nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"code": code, "node": startNode, "halt": stopNode, "crash": killNode, "field": field, "flip": flip, "kafka": startKafka, "expire": expire,

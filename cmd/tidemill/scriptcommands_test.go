@@ -45,7 +45,7 @@ type nodesKeyType struct{}
 var nodesKey nodesKeyType
 
 // scriptNodes holds the nodes that a script has started, by data directory.
-type scriptNodes map[string]*launch.Child
+type scriptNodes map[string]*launch.ChildNode
 
 func startNode(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 1 {
@@ -81,7 +81,7 @@ func killNode(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 // runningNode returns the node that the script started in dir. It fails the script if that node has ended.
-func runningNode(ts *testscript.TestScript, dir string) *launch.Child {
+func runningNode(ts *testscript.TestScript, dir string) *launch.ChildNode {
 	n := ts.Value(nodesKey).(scriptNodes)[dir]
 	if n == nil {
 		ts.Fatalf("no node runs in %s", dir)

@@ -33,7 +33,7 @@ directory is read or written.
 Requests for a model with windows must contain the windowed aggregates.`,
 		Example: `  tidemill serve clicks.tidemill
   tidemill serve clicks.tidemill --http 127.0.0.1:9000 --grpc -`,
-		Args: args(1, 1, "FILE"),
+		Args: argCountValidator(1, 1, "FILE"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			a.completeNode(cmd, &f)
 			cfg, err := f.Config()
@@ -41,7 +41,7 @@ Requests for a model with windows must contain the windowed aggregates.`,
 				return err
 			}
 			return node.ServeFile(cmd.Context(), cfg, given[0], func(v tidemill.Version, at node.Info) error {
-				return a.result(servedFile{v.Model, v.Number, at.GRPC, at.HTTP}, func(w io.Writer) {
+				return a.printResult(servedFile{v.Model, v.Number, at.GRPC, at.HTTP}, func(w io.Writer) {
 					fmt.Fprintf(w, "version %d of model %s serves: HTTP %s, gRPC %s\n", v.Number, v.Model, cmp.Or(at.HTTP, "off"), cmp.Or(at.GRPC, "off"))
 				})
 			})
@@ -66,5 +66,5 @@ func servingFlags(cmd *cobra.Command, f *start.Options) {
 	fl.DurationVar(&c.ServeGrace, "serve-grace", time.Second, "time after SIGTERM during which serving reports not ready but still answers requests")
 	fl.StringVar(&f.LogLevel, "log-level", "", "debug, info, warn or error (default: warn at a terminal, else info)")
 	fl.StringVar(&f.LogFormat, "log-format", "text", "text or json")
-	group(cmd, tlsGroup, "insecure")
+	groupFlags(cmd, tlsGroup, "insecure")
 }

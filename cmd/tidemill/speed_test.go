@@ -77,9 +77,9 @@ func (w timedCommand) cpuSeconds(t *testing.T, program string) float64 {
 	if w.needsNode {
 		n := launchtest.StartChild(t, launch.Command{Program: program, DataDir: dir})
 		defer n.Kill()
-		launchtest.Ready(t, n)
+		launchtest.WaitReady(t, n)
 	}
-	out, used, err := process.Measure(t.Context(), program, w.args(dir)...)
+	out, used, err := process.RunAndMeasure(t.Context(), program, w.args(dir)...)
 	result := struct {
 		CPUSeconds float64 `json:"cpu_seconds"` // bench train reports its time without that of generating the rows
 	}{used.CPUSeconds}

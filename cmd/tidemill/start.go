@@ -37,14 +37,14 @@ or --insecure.`,
 		Example: `  tidemill start
   tidemill start --role worker --join 127.0.0.1:7946 --data-dir worker1
   tidemill start --listen 0.0.0.0 --tls-cert node.pem --tls-key node-key.pem --tls-ca ca.pem --gossip-key key.txt`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("lease") && f.Node.Lease == 0 {
 				return tidemill.Invalid("--lease 0 is out of range", "give whole seconds from 2s to 10m")
 			}
 			a.completeNode(cmd, &f)
 			return start.Run(cmd.Context(), f, func(info node.Info) {
-				if err := a.result(info, func(w io.Writer) { printInfo(w, info) }); err != nil {
+				if err := a.printResult(info, func(w io.Writer) { printInfo(w, info) }); err != nil {
 					a.notef("the addresses could not be printed: %v", err)
 				}
 			})
@@ -88,13 +88,13 @@ or --insecure.`,
 	fl.DurationVar(&c.DrainTimeout, "drain-timeout", 20*time.Second, "time allowed after SIGTERM for handing over shards and partitions; 0 skips the handover")
 	fl.BoolVar(&c.KeepPlacement, "keep-placement", false, "do not move shards off an overloaded parameter server while this node's trainer leads")
 	fl.StringVar(&c.ID, "id", "", "name of the node (default: its previous name, or a new one)")
-	group(cmd, servingGroup, "models", "open-predictions", "access", "cors", "host", "max-staleness", "refuse-stale", "log-requests", "log-share",
+	groupFlags(cmd, servingGroup, "models", "open-predictions", "access", "cors", "host", "max-staleness", "refuse-stale", "log-requests", "log-share",
 		"queue-timeout", "max-connection-age", "serve-grace", "scorer-memory")
-	group(cmd, addressGroup, "grpc", "http", "rpc", "gossip", "stream-listen", "advertise")
-	group(cmd, clusterGroup, "id", "gossip-key", "lease", "drain-timeout", "keep-placement", "begin-anew")
-	group(cmd, storageGroup, "store", "max-store", "max-disk")
-	group(cmd, natsGroup, "stream", "stream-replicas")
-	group(cmd, kafkaGroup, "registry")
+	groupFlags(cmd, addressGroup, "grpc", "http", "rpc", "gossip", "stream-listen", "advertise")
+	groupFlags(cmd, clusterGroup, "id", "gossip-key", "lease", "drain-timeout", "keep-placement", "begin-anew")
+	groupFlags(cmd, storageGroup, "store", "max-store", "max-disk")
+	groupFlags(cmd, natsGroup, "stream", "stream-replicas")
+	groupFlags(cmd, kafkaGroup, "registry")
 	for flag, values := range map[string][]string{
 		"role": node.KnownRoles(), "device": start.Devices(), "log-level": start.LogLevels, "log-format": start.LogFormats,
 	} {

@@ -50,7 +50,7 @@ stream.from must say where to begin.`,
   tidemill submit job.yaml --until-end && tidemill job clicks wait
   tidemill submit deeper.yaml --rival-of clicks
   tidemill submit wider.yaml --from clicks/before-holidays --yes`,
-		Args: args(0, 1, "JOB.yaml"),
+		Args: argCountValidator(0, 1, "JOB.yaml"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			o.Stdin = a.in
 			if len(given) > 0 {
@@ -105,7 +105,7 @@ func (a *app) submit(ctx context.Context, p *connect.Target, s *jobctl.Submissio
 		a.notef("%s %s is submitted", kind, st.Job)
 		return a.watch(ctx, c, st.Job)
 	}
-	return a.result(st, func(w io.Writer) {
+	return a.printResult(st, func(w io.Writer) {
 		if f := st.From; f != nil && !s.Pipe {
 			fmt.Fprintf(w, "it starts from snapshot %d of job %s, with %s examples\n", f.Snapshot, f.Job, display.Count(f.Examples))
 		}

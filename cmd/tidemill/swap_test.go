@@ -65,7 +65,7 @@ func (s *swaps) rows() int64 {
 // While a version is published every second, no request of a steady load fails. Each answer equals, bit for bit, the
 // prediction computed from its version's files.
 func TestSwap(t *testing.T) {
-	testrun.Slow(t, "requests go on for several seconds")
+	testrun.SkipUnlessSlow(t, "requests go on for several seconds")
 	if testing.Short() {
 		t.Skip("it takes some seconds, and -short is given")
 	}

@@ -29,14 +29,14 @@ to all clients. For example, this rule admits the health checks of load balancer
   tidemill token checkout --access access.jsonl --topics payments --may produce
   tidemill start --access access.jsonl
   curl -H "Authorization: Bearer TOKEN" localhost:8501/v2/models/clicks`,
-		Args: args(1, 1, "NAME"),
+		Args: argCountValidator(1, 1, "NAME"),
 		RunE: func(_ *cobra.Command, given []string) error {
 			rule.Name = given[0]
 			token, err := start.AddToken(file, rule)
 			if err != nil {
 				return err
 			}
-			return a.result(map[string]string{"name": rule.Name, "token": token}, func(w io.Writer) { fmt.Fprintln(w, token) })
+			return a.printResult(map[string]string{"name": rule.Name, "token": token}, func(w io.Writer) { fmt.Fprintln(w, token) })
 		},
 	}
 	fl := cmd.Flags()

@@ -55,7 +55,7 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
   tidemill topic clicks --partitions 8
   tidemill topic clicks --keep 7d,10GiB
   tidemill topic clicks --keep room`,
-		Args: args(1, 1, "NAME"),
+		Args: argCountValidator(1, 1, "NAME"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			if cmd.Flags().Changed("partitions") && partitions < 1 {
 				return tidemill.Invalid("--partitions %d is too small", "give the new number of partitions", partitions)
@@ -89,7 +89,7 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
 			if tail > 0 {
 				return a.printRows(cmd.Context(), t.Info.Schema, t.Tail, tail)
 			}
-			return a.result(t.Describe(), func(w io.Writer) { showTopic(w, t.Info, t.Keep) })
+			return a.printResult(t.Describe(), func(w io.Writer) { showTopic(w, t.Info, t.Keep) })
 		},
 	}
 	fl := cmd.Flags()
@@ -101,7 +101,7 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
 	fl.IntVar(&head, "head", 0, "show this many of the first rows")
 	fl.IntVar(&tail, "tail", 0, "show this many of the newest rows")
 	fl.StringVar(&kept, "keep", "", "retention: an age (7d), a size (10GiB), both (7d,10GiB), room (delete old rows when space is needed), or all")
-	group(cmd, kafkaGroup, "registry", "job")
+	groupFlags(cmd, kafkaGroup, "registry", "job")
 	return cmd
 }
 
@@ -115,7 +115,7 @@ func (a *app) printRows(ctx context.Context, schema *arrow.Schema, read func(con
 	}
 	var shown [][]string
 	err := read(ctx, n, func(rec arrow.RecordBatch, i int) error {
-		shown = append(shown, cells(rec, i))
+		shown = append(shown, formatRow(rec, i))
 		return nil
 	})
 	if err != nil {
@@ -125,15 +125,15 @@ func (a *app) printRows(ctx context.Context, schema *arrow.Schema, read func(con
 	for _, f := range schema.Fields() {
 		names = append(names, f.Name)
 	}
-	display.Grid(a.out, names, shown)
+	display.PrintTable(a.out, names, shown)
 	if len(shown) == 0 {
 		fmt.Fprintln(a.out, "no rows")
 	}
 	return nil
 }
 
-// cells formats the values of row i as text.
-func cells(rec arrow.RecordBatch, i int) []string {
+// formatRow formats the values of row i as text.
+func formatRow(rec arrow.RecordBatch, i int) []string {
 	out := make([]string, 0, rec.NumCols())
 	for _, col := range rec.Columns() {
 		out = append(out, display.Value(col, i))
@@ -160,6 +160,6 @@ func showTopic(w io.Writer, info source.Info, kept source.Keep) {
 		fmt.Fprintln(w, "  its oldest rows are deleted when the stream needs space")
 	}
 	for _, c := range topicctl.Columns(info.Schema) {
-		fmt.Fprintf(w, "  column %s: %s\n", display.Cell(c.Name), typeText(c.Type))
+		fmt.Fprintf(w, "  column %s: %s\n", display.EscapeCell(c.Name), typeText(c.Type))
 	}
 }

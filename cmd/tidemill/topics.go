@@ -29,7 +29,7 @@ the gate, or no job has read them. To let unread rows be deleted too, run: tidem
 NAME --keep room`,
 		Example: `  tidemill topics
   tidemill topics --json | jq 'select(.stay > 1e9) | .topic'`,
-		Args: args(0, 0),
+		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			all, err := topicctl.List(cmd.Context(), &p, url)
 			if err != nil {
@@ -38,7 +38,7 @@ NAME --keep room`,
 			if a.json {
 				return printEach(a, all)
 			}
-			listTopics(a.text(), all, time.Now())
+			listTopics(a.textWriter(), all, time.Now())
 			return nil
 		},
 	}
@@ -46,7 +46,7 @@ NAME --keep room`,
 	return cmd
 }
 
-func listTopics(w io.Writer, all []diskspace.Topic, now time.Time) {
+func listTopics(w io.Writer, all []diskspace.TopicUsage, now time.Time) {
 	if len(all) == 0 {
 		fmt.Fprintln(w, "no topics yet; create one with: tidemill produce NAME FILE")
 		return

@@ -15,8 +15,8 @@ import (
 // release is set by the linker in released binaries (-X main.release=v1.2.3).
 var release = ""
 
-// build describes this binary.
-type build struct {
+// buildInfo describes this binary.
+type buildInfo struct {
 	Version  string `json:"version"`
 	Commit   string `json:"commit,omitempty"`
 	Modified bool   `json:"modified,omitempty"` // whether the source tree had uncommitted changes
@@ -26,8 +26,8 @@ type build struct {
 	Format   int    `json:"format"`   // version of the format of snapshots and model versions
 }
 
-func buildVersion() build {
-	b := build{
+func buildVersion() buildInfo {
+	b := buildInfo{
 		Version: release, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
 		Protocol: node.Protocol, Format: snapshot.Format,
 	}
@@ -56,10 +56,10 @@ func newVersion(a *app) *cobra.Command {
 		Use:     "version",
 		Short:   "Print this binary's version and its protocol and format versions",
 		Example: "  tidemill version --json",
-		Args:    args(0, 0),
+		Args:    argCountValidator(0, 0),
 		RunE: func(*cobra.Command, []string) error {
 			b := buildVersion()
-			return a.result(b, func(w io.Writer) {
+			return a.printResult(b, func(w io.Writer) {
 				fmt.Fprintf(w, "tidemill %s (%s, %s)\n", b.Version, b.Go, b.Platform)
 				if b.Commit != "" {
 					fmt.Fprintf(w, "commit %s\n", b.Commit)

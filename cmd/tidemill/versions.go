@@ -43,7 +43,7 @@ tidemill explain MODEL@V has the details.`,
 		Example: `  tidemill versions clicks
   tidemill versions clicks --watch
   tidemill versions clicks --json --evidence | jq 'select(.serves)'`,
-		Args: args(1, 1, "MODEL"),
+		Args: argCountValidator(1, 1, "MODEL"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			model, version, err := parse.Model(given[0])
 			if err != nil {
@@ -73,16 +73,16 @@ tidemill explain MODEL@V has the details.`,
 			}
 			for _, v := range all {
 				if v.Served != nil {
-					display.Paragraph(a.text(), "served: ", v.Served.String())
+					display.Paragraph(a.textWriter(), "served: ", v.Served.String())
 					fmt.Fprintln(a.out)
 				}
 			}
 			// A model may have no job, and the list is complete without its alerts.
 			if st, err := connect.CallJob(cmd.Context(), c, model, c.Jobs.Get); err == nil && st.Alerts != nil {
-				fmt.Fprintf(a.text(), "alerts: %s\n\n", st.Alerts)
+				fmt.Fprintf(a.textWriter(), "alerts: %s\n\n", st.Alerts)
 			}
-			listVersions(a.text(), all[more:], unitOf(all))
-			listFollowed(a.text(), all)
+			listVersions(a.textWriter(), all[more:], lossUnit(all))
+			listFollowed(a.textWriter(), all)
 			return nil
 		},
 	}
@@ -102,7 +102,7 @@ func (a *app) watchModel(ctx context.Context, c *connect.Cluster, model string) 
 		}
 		show := func(about, what string) {
 			if what != printed[about] {
-				fmt.Fprintf(a.text(), "%s  %s\n", display.Time(time.Now()), what)
+				fmt.Fprintf(a.textWriter(), "%s  %s\n", display.Time(time.Now()), what)
 			}
 			printed[about] = what
 		}
@@ -135,8 +135,8 @@ func (a *app) watchModel(ctx context.Context, c *connect.Cluster, model string) 
 // shownVersions is the maximum number of versions in the table.
 const shownVersions = 50
 
-// unitOf returns the unit of a model's losses.
-func unitOf(all []judge.VersionStatus) numtext.LossUnit {
+// lossUnit returns the unit of a model's losses.
+func lossUnit(all []judge.VersionStatus) numtext.LossUnit {
 	return numtext.LossUnit{Regression: slices.ContainsFunc(all, func(v judge.VersionStatus) bool { return v.Served != nil && v.Served.Regression })}
 }
 
@@ -158,7 +158,7 @@ func listVersions(w io.Writer, all []judge.VersionStatus, u numtext.LossUnit) {
 		}
 		loss := []string{"–", "–", "–"}
 		if values := gateLosses(v.Evidence); values != nil {
-			loss = []string{display.Short(u.Of(values["loss"])), display.Short(u.Of(values["constant_loss"])), display.Count(int64(values["rows"]))}
+			loss = []string{display.Short(u.ConvertLoss(values["loss"])), display.Short(u.ConvertLoss(values["constant_loss"])), display.Count(int64(values["rows"]))}
 			if decision == tidemill.Published && v.By == registry.ChampionGate {
 				reason = "" // omit the reason, which only restates the losses
 			} else if decision == tidemill.Superseded {

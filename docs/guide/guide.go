@@ -24,12 +24,12 @@ var (
 
 // Job returns the reference page for the job file as text for a terminal, with aligned tables and without Markdown
 // markup.
-func Job() string { return text(job) }
+func Job() string { return pageText(job) }
 
 // SQL is like Job, for the page about SQL.
-func SQL() string { return text(sql) }
+func SQL() string { return pageText(sql) }
 
-func text(page string) string {
+func pageText(page string) string {
 	var out strings.Builder
 	w := tabwriter.NewWriter(&out, 0, 0, 2, ' ', 0)
 	for line := range strings.Lines(page) {

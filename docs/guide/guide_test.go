@@ -82,7 +82,7 @@ func collect(of reflect.Type, path string, keys *[]string) {
 }
 
 func TestText(t *testing.T) {
-	got := text("# A title\n\n| `key` | a | b |\n|---|---|---|\n| `k` | | see [this](x.md) |\n| `log` | 1 | \\|x\\| |\n")
+	got := pageText("# A title\n\n| `key` | a | b |\n|---|---|---|\n| `k` | | see [this](x.md) |\n| `log` | 1 | \\|x\\| |\n")
 	want := []string{"A title", "", "  key  a  b", "  k       see this", "  log  1  |x|", ""}
 	if lines := strings.Split(got, "\n"); !slices.Equal(lines, want) {
 		t.Errorf("%q, want %q", lines, want)

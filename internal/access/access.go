@@ -170,22 +170,22 @@ func Allowed(rules []Rule, c *Caller, verb, model string) error {
 	return fmt.Errorf("no rule allows the caller %s: %w", what, tidemill.ErrDenied)
 }
 
-type key struct{}
+type contextKey struct{}
 
 // WithRequest returns a context that carries the credentials of an HTTP request. A browser sends the token as the
 // basic-auth password, with any user name.
 func WithRequest(ctx context.Context, r *http.Request) context.Context {
-	c := &Caller{Token: bearer(r.Header.Get("Authorization"))}
+	c := &Caller{Token: bearerToken(r.Header.Get("Authorization"))}
 	if _, password, ok := r.BasicAuth(); ok {
 		c.Token = password
 	}
 	if r.TLS != nil {
-		c.Names = names(r.TLS)
+		c.Names = certificateNames(r.TLS)
 	}
-	return context.WithValue(ctx, key{}, c)
+	return context.WithValue(ctx, contextKey{}, c)
 }
 
-func bearer(header string) string {
+func bearerToken(header string) string {
 	kind, token, _ := strings.Cut(strings.TrimSpace(header), " ")
 	if !strings.EqualFold(kind, "bearer") {
 		return ""
@@ -196,26 +196,26 @@ func bearer(header string) string {
 // CallerOf returns the credentials that WithRequest stored in ctx. If there are none, it returns the credentials of the
 // gRPC call.
 func CallerOf(ctx context.Context) *Caller {
-	if c, ok := ctx.Value(key{}).(*Caller); ok {
+	if c, ok := ctx.Value(contextKey{}).(*Caller); ok {
 		return c
 	}
 	c := &Caller{}
 	if md, ok := metadata.FromIncomingContext(ctx); ok {
 		for _, v := range md.Get("authorization") {
-			c.Token = bearer(v)
+			c.Token = bearerToken(v)
 		}
 	}
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
-			c.Names = names(&info.State)
+			c.Names = certificateNames(&info.State)
 		}
 	}
 	return c
 }
 
-// names returns the names in a verified client certificate: its common name, its URIs, and the role in each
+// certificateNames returns the names in a verified client certificate: its common name, its URIs, and the role in each
 // tidemill://role/ URI.
-func names(state *tls.ConnectionState) []string {
+func certificateNames(state *tls.ConnectionState) []string {
 	if len(state.VerifiedChains) == 0 {
 		return nil
 	}

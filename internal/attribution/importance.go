@@ -57,14 +57,14 @@ type Column struct {
 	Name string `json:"column"`
 	// Importance is the mean increase in loss when the column's values are shuffled among the rows. Spread is the
 	// standard deviation of that increase over the repeats.
-	Importance float64 `json:"importance"`
-	Spread     float64 `json:"spread"`
-	Dependence []Point `json:"dependence,omitempty"` // partial dependence, one point per value; set only for the most important columns
+	Importance float64           `json:"importance"`
+	Spread     float64           `json:"spread"`
+	Dependence []DependencePoint `json:"dependence,omitempty"` // partial dependence, one point per value; set only for the most important columns
 }
 
-// Point is one point of a partial dependence curve: the model's mean prediction if all rows had the same value in a
+// DependencePoint is one point of a partial dependence curve: the model's mean prediction if all rows had the same value in a
 // column.
-type Point struct {
+type DependencePoint struct {
 	Value json.RawMessage `json:"value"`
 	Mean  []float64       `json:"mean_prediction"` // mean prediction, indexed by model output
 }
@@ -80,7 +80,7 @@ func (s *Sample) Measure(ctx context.Context, label tidemill.LabelSpec, columns 
 		return nil, err
 	}
 	defer batch.Release()
-	m := &measurer{rows: batch, labels: s.labels, weights: s.weights, label: label, derived: s.Derived, model: model}
+	m := &permutationTester{rows: batch, labels: s.labels, weights: s.weights, label: label, derived: s.Derived, model: model}
 	out := &Importance{Loss: "log_loss", Rows: batch.NumRows(), Repeats: Repeats, Columns: make([]Column, len(columns))}
 	if label.Type == tidemill.Regression {
 		out.Loss = "rmse"
@@ -89,7 +89,7 @@ func (s *Sample) Measure(ctx context.Context, label tidemill.LabelSpec, columns 
 		return nil, err
 	}
 	all := rand.New(rand.NewPCG(Repeats, 0)).Perm(len(s.labels)) // a random order gives each group rows from the whole time range
-	if out.Value, err = m.loss(all, m.unmodified(all)); err != nil {
+	if out.Value, err = m.loss(all, m.originalPredictions(all)); err != nil {
 		return nil, err
 	}
 	var groups, orders [Repeats][]int
@@ -101,7 +101,7 @@ func (s *Sample) Measure(ctx context.Context, label tidemill.LabelSpec, columns 
 		for _, i := range rand.New(rand.NewPCG(uint64(k), 0)).Perm(n) {
 			orders[k] = append(orders[k], groups[k][i])
 		}
-		if losses[k], err = m.loss(groups[k], m.unmodified(groups[k])); err != nil {
+		if losses[k], err = m.loss(groups[k], m.originalPredictions(groups[k])); err != nil {
 			return nil, err
 		}
 	}
@@ -111,7 +111,7 @@ func (s *Sample) Measure(ctx context.Context, label tidemill.LabelSpec, columns 
 	for c, name := range columns {
 		g.Go(func() error {
 			for k := range Repeats {
-				got, err := m.predict(within, groups[k], name, orders[k])
+				got, err := m.predictPermuted(within, groups[k], name, orders[k])
 				if err != nil {
 					return err
 				}
@@ -137,15 +137,15 @@ func (s *Sample) Measure(ctx context.Context, label tidemill.LabelSpec, columns 
 		if c.Importance <= 0 {
 			break
 		}
-		if c.Dependence, err = m.dependence(ctx, groups[0], c.Name); err != nil {
+		if c.Dependence, err = m.partialDependence(ctx, groups[0], c.Name); err != nil {
 			return nil, err
 		}
 	}
 	return out, nil
 }
 
-// measurer requests predictions for modified copies of the sampled rows.
-type measurer struct {
+// permutationTester requests predictions for modified copies of the sampled rows.
+type permutationTester struct {
 	rows            arrow.RecordBatch
 	labels, weights []float64
 	label           tidemill.LabelSpec
@@ -154,8 +154,8 @@ type measurer struct {
 	before          []float32 // predictions for the unmodified rows
 }
 
-// unmodified returns the predictions for the given rows before any shuffling.
-func (m *measurer) unmodified(of []int) []float32 {
+// originalPredictions returns the predictions for the given rows before any shuffling.
+func (m *permutationTester) originalPredictions(of []int) []float32 {
 	var out []float32
 	outputs := len(m.before) / len(m.labels)
 	for _, i := range of {
@@ -164,9 +164,9 @@ func (m *measurer) unmodified(of []int) []float32 {
 	return out
 }
 
-// predict returns predictions for the rows with the given indexes, after changing one column: row of[i] gets that
+// predictPermuted returns predictions for the rows with the given indexes, after changing one column: row of[i] gets that
 // column's value from row from[i].
-func (m *measurer) predict(ctx context.Context, of []int, column string, from []int) ([]float32, error) {
+func (m *permutationTester) predictPermuted(ctx context.Context, of []int, column string, from []int) ([]float32, error) {
 	changed, err := rows.Take(m.rows, of, nil)
 	if err != nil {
 		return nil, err
@@ -193,7 +193,7 @@ func (m *measurer) predict(ctx context.Context, of []int, column string, from []
 }
 
 // loss returns the loss of the given predictions, which belong to the sampled rows with the given indexes.
-func (m *measurer) loss(of []int, got []float32) (float64, error) {
+func (m *permutationTester) loss(of []int, got []float32) (float64, error) {
 	sheet, outputs := evalmetrics.New(m.label), len(got)/len(of)
 	for k, i := range of {
 		if err := sheet.Add(m.labels[i], m.weights[i], got[k*outputs:(k+1)*outputs]); err != nil {
@@ -203,16 +203,16 @@ func (m *measurer) loss(of []int, got []float32) (float64, error) {
 	return sheet.Loss(), nil
 }
 
-// dependence computes the partial dependence on a column: the mean prediction at each of its representative values.
-func (m *measurer) dependence(ctx context.Context, of []int, column string) ([]Point, error) {
+// partialDependence computes the partial dependence on a column: the mean prediction at each of its representative values.
+func (m *permutationTester) partialDependence(ctx context.Context, of []int, column string) ([]DependencePoint, error) {
 	col := m.rows.Column(m.rows.Schema().FieldIndices(column)[0])
-	var out []Point
-	for _, at := range typical(col, dependencePoints) {
-		got, err := m.predict(ctx, of, column, slices.Repeat([]int{at}, len(of)))
+	var out []DependencePoint
+	for _, at := range representativeRows(col, dependencePoints) {
+		got, err := m.predictPermuted(ctx, of, column, slices.Repeat([]int{at}, len(of)))
 		if err != nil {
 			return nil, err
 		}
-		p := Point{Value: rows.AppendJSONValue(nil, col, at), Mean: make([]float64, len(got)/len(of))}
+		p := DependencePoint{Value: rows.AppendJSONValue(nil, col, at), Mean: make([]float64, len(got)/len(of))}
 		for i, x := range got {
 			p.Mean[i%len(p.Mean)] += float64(x) / float64(len(of))
 		}
@@ -222,9 +222,9 @@ func (m *measurer) dependence(ctx context.Context, of []int, column string) ([]P
 	return out, nil
 }
 
-// typical returns the indexes of rows that hold distinct, representative values of a column. Numbers and times are
+// representativeRows returns the indexes of rows that hold distinct, representative values of a column. Numbers and times are
 // ordered by value, and other types by frequency.
-func typical(col arrow.Array, most int) []int {
+func representativeRows(col arrow.Array, most int) []int {
 	type value struct {
 		row, count int
 		text       string

@@ -53,12 +53,12 @@ func (s *Sample) Add(batch arrow.RecordBatch, labels, weights []float64) error {
 	if len(s.keys) < 2*s.most {
 		return nil
 	}
-	return s.thin()
+	return s.trimToSize()
 }
 
-// thin drops the rows beyond the sample size and merges the remaining rows into one batch.
-func (s *Sample) thin() error {
-	all, err := s.join()
+// trimToSize drops the rows beyond the sample size and merges the remaining rows into one batch.
+func (s *Sample) trimToSize() error {
+	all, err := s.concatParts()
 	if err != nil {
 		return err
 	}
@@ -83,11 +83,11 @@ func (s *Sample) thin() error {
 	}
 	s.Release()
 	s.parts = []arrow.RecordBatch{kept}
-	s.keys, s.labels, s.weights = pick(s.keys, order), pick(s.labels, order), pick(s.weights, order)
+	s.keys, s.labels, s.weights = selectByIndex(s.keys, order), selectByIndex(s.labels, order), selectByIndex(s.weights, order)
 	return nil
 }
 
-func pick(from []float64, order []int) []float64 {
+func selectByIndex(from []float64, order []int) []float64 {
 	out := make([]float64, len(order))
 	for i, at := range order {
 		out[i] = from[at]
@@ -95,7 +95,7 @@ func pick(from []float64, order []int) []float64 {
 	return out
 }
 
-func (s *Sample) join() (arrow.RecordBatch, error) {
+func (s *Sample) concatParts() (arrow.RecordBatch, error) {
 	if len(s.parts) == 1 {
 		s.parts[0].Retain()
 		return s.parts[0], nil
@@ -121,7 +121,7 @@ func (s *Sample) join() (arrow.RecordBatch, error) {
 
 // Rows returns the sampled rows. The caller releases the batch.
 func (s *Sample) Rows() (arrow.RecordBatch, error) {
-	if err := s.thin(); err != nil {
+	if err := s.trimToSize(); err != nil {
 		return nil, err
 	}
 	s.parts[0].Retain()

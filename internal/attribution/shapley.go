@@ -29,9 +29,9 @@ const (
 // Scorer appends the scores of rows, [rows × outputs], to dst.
 type Scorer func(dst []float64, rows arrow.RecordBatch) ([]float64, error)
 
-// effort returns how many background rows to use for a row with the given number of columns, and how many pairs of
+// samplingBudget returns how many background rows to use for a row with the given number of columns, and how many pairs of
 // column orders for each of them.
-func effort(columns, background int) (used, orders int) {
+func samplingBudget(columns, background int) (used, orders int) {
 	scored := min(mostScored, mostValues/max(1, columns))
 	each := 2 * max(1, columns-1) // number of rows scored per pair of orders
 	used = min(background, max(1, scored/each))
@@ -62,9 +62,9 @@ func allOrders(columns int) [][]int {
 	return all
 }
 
-// Scored returns the number of rows that Contributions scores to explain a row with the given number of columns.
-func Scored(columns, background int) int {
-	used, orders := effort(columns, background)
+// RowsToScore returns the number of rows that Contributions scores to explain a row with the given number of columns.
+func RowsToScore(columns, background int) int {
+	used, orders := samplingBudget(columns, background)
 	return 1 + used + 2*used*orders*max(0, columns-1)
 }
 
@@ -75,8 +75,8 @@ func Scored(columns, background int) int {
 // with the number of rows scored. The same arguments give the same result.
 func Contributions(row, background arrow.RecordBatch, score Scorer, next func(scored int) error) ([]float64, error) {
 	columns := int(row.NumCols())
-	used, orders := effort(columns, int(background.NumRows()))
-	both, err := stack(row, background.NewSlice(0, int64(used)))
+	used, orders := samplingBudget(columns, int(background.NumRows()))
+	both, err := concatBatches(row, background.NewSlice(0, int64(used)))
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +110,7 @@ func Contributions(row, background arrow.RecordBatch, score Scorer, next func(sc
 			paths = append(paths, order, back)
 		}
 		if columns > 1 {
-			mixed, err := between(both, b+1, paths)
+			mixed, err := intermediateRows(both, b+1, paths)
 			if err != nil {
 				return nil, err
 			}
@@ -141,8 +141,8 @@ func Contributions(row, background arrow.RecordBatch, score Scorer, next func(sc
 	return out, nil
 }
 
-// stack concatenates two batches and releases the second.
-func stack(a, b arrow.RecordBatch) (arrow.RecordBatch, error) {
+// concatBatches concatenates two batches and releases the second.
+func concatBatches(a, b arrow.RecordBatch) (arrow.RecordBatch, error) {
 	defer b.Release()
 	columns := make([]arrow.Array, a.NumCols())
 	defer release(columns)
@@ -155,10 +155,10 @@ func stack(a, b arrow.RecordBatch) (arrow.RecordBatch, error) {
 	return array.NewRecordBatch(a.Schema(), columns, a.NumRows()+b.NumRows()), nil
 }
 
-// between returns the intermediate rows from a background row to the explained row, for each column order in paths. The
+// intermediateRows returns the intermediate rows from a background row to the explained row, for each column order in paths. The
 // explained row is row 0 of the batch, and the argument other is the index of the background row. Each step takes one
 // more column from the explained row.
-func between(both arrow.RecordBatch, other int, paths [][]int) (arrow.RecordBatch, error) {
+func intermediateRows(both arrow.RecordBatch, other int, paths [][]int) (arrow.RecordBatch, error) {
 	n := int(both.NumCols())
 	columns, from := make([]arrow.Array, n), make([][]int, n)
 	defer release(columns)

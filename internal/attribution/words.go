@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// WordsScored is the largest number of rows that Words scores.
+	// WordsScored is the largest number of rows that WordContributions scores.
 	WordsScored = 2 * maxWords
 	maxWords    = 1024
 	wordOrders  = 8        // limit on the pairs of word orders, each an order and its reverse
@@ -23,33 +23,33 @@ const (
 	textsAtOnce = 64
 )
 
-// A Word is the contribution of one word of a text to a row's score.
-type Word struct {
+// A WordContribution is the contribution of one word of a text to a row's score.
+type WordContribution struct {
 	Word   string
 	Values []float64 // contribution to the score, indexed by model output
 }
 
-// Words returns the Shapley values of the distinct words of a text, the largest first. The argument row is a batch of
+// WordContributions returns the Shapley values of the distinct words of a text, the largest first. The argument row is a batch of
 // one row, and at is the index of its text column. The argument words holds that text, split as the model splits it,
 // and separator joins the words again.
 //
 // The other columns keep their values, so the result adds up to the row's score minus its score with an empty text. In
 // a very long text only the first words get a value, and the others stay in every variant. The callback next receives
 // progress, as in Contributions.
-func Words(row arrow.RecordBatch, at int, words []string, separator string, score Scorer, next func(scored int) error) ([]Word, error) {
+func WordContributions(row arrow.RecordBatch, at int, words []string, separator string, score Scorer, next func(scored int) error) ([]WordContribution, error) {
 	size, index := 1, map[string]int{}
 	for _, w := range words {
 		size += len(w) + len(separator)
 	}
 	texts := max(4, min(WordsScored, wordBytes/size))
-	var out []Word
+	var out []WordContribution
 	players := make([]int, len(words)) // for each word of the text, its index in the result, or -1 if it gets no value
 	for i, w := range words {
 		p, ok := index[w]
 		if !ok {
 			p = -1
 			if len(out) < texts/2-1 {
-				p, out = len(out), append(out, Word{Word: w})
+				p, out = len(out), append(out, WordContribution{Word: w})
 			}
 			index[w] = p
 		}
@@ -101,8 +101,8 @@ func Words(row arrow.RecordBatch, at int, words []string, separator string, scor
 			}
 		}
 	}
-	largest := func(w Word) float64 { return math.Max(slices.Max(w.Values), -slices.Min(w.Values)) }
-	slices.SortStableFunc(out, func(a, b Word) int { return cmp.Compare(largest(b), largest(a)) })
+	largest := func(w WordContribution) float64 { return math.Max(slices.Max(w.Values), -slices.Min(w.Values)) }
+	slices.SortStableFunc(out, func(a, b WordContribution) int { return cmp.Compare(largest(b), largest(a)) })
 	return out, nil
 }
 

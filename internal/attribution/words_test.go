@@ -39,7 +39,7 @@ func TestWords(t *testing.T) {
 	}
 	for _, text := range [][]string{long[:5], long} {
 		scored := 0
-		got, err := Words(row, 0, text, " ", score, func(n int) error { scored += n; return nil })
+		got, err := WordContributions(row, 0, text, " ", score, func(n int) error { scored += n; return nil })
 		if err != nil || scored > WordsScored {
 			t.Fatalf("%d rows were scored: %v", scored, err)
 		}

@@ -22,20 +22,20 @@ import (
 // burstWindow is the length of the window in which a job with a key counts the key's rows.
 const burstWindow = 10 * time.Minute
 
-// ChooseAnomalies completes the features of a job without a label. If s lists none, it infers them as Choose does. Otherwise
+// ChooseAnomalies completes the features of a job without a label. If s lists none, it infers them as InferSettings does. Otherwise
 // it replaces each plain time by its half hour and weekday, and drops plain columns of the key.
 //
 // sample has the job's computed columns. If s names no time column, it gets the first one for which sorted is true.
 func ChooseAnomalies(s *tidemill.Spec, topic *arrow.Schema, sample Sample, sorted func(column string) (bool, error)) error {
 	c, parts := newChooser(s, sample)
-	schema := feature.Extend(s, topic)
+	schema := feature.ExtendSchema(s, topic)
 	if err := c.checkNamed(schema); err != nil {
 		return err
 	}
 	times := TimeColumns(schema, parts)
 	for _, name := range times {
 		used := s.Features == nil || slices.ContainsFunc(s.Features, func(f tidemill.FeatureSpec) bool { return f.Column == name })
-		if s.Time.Column != "" || !used || slices.Contains(s.Ignore, name) || birth(name) {
+		if s.Time.Column != "" || !used || slices.Contains(s.Ignore, name) || nameSuggestsBirthDate(name) {
 			continue
 		}
 		rises, err := sorted(name)
@@ -52,17 +52,17 @@ func ChooseAnomalies(s *tidemill.Spec, topic *arrow.Schema, sample Sample, sorte
 	}
 
 	for _, f := range schema.Fields() {
-		c.unlabelled(f, read(f, parts))
+		c.inferUnlabelledUse(f, readColumn(f, parts))
 	}
 	c.addWindows(schema)
 	if len(c.found) == 0 {
 		return tidemill.Invalid("no column is usable for finding unusual rows", "list features in the job, or provide rows with numbers or categories")
 	}
 	s.Architecture.Kind = cmp.Or(s.Architecture.Kind, tidemill.Auto)
-	c.fit()
+	c.fitModelLimits()
 	c.suggestKeys(schema, parts)
 	c.choice.Label = "no label: the job scores how unusual each row is"
-	s.Features, s.Ignore, s.Choice = c.features(), nil, c.choice
+	s.Features, s.Ignore, s.Choice = c.buildFeatures(), nil, c.choice
 	return nil
 }
 
@@ -86,33 +86,33 @@ func listedFeatures(s *tidemill.Spec, times []string) []tidemill.FeatureSpec {
 	return all
 }
 
-// unlabelled infers how a job without a label uses a column.
-func (c *chooser) unlabelled(f arrow.Field, col *column) {
-	s, facts := c.s, col.factsOf(c.ends)
+// inferUnlabelledUse infers how a job without a label uses a column.
+func (c *chooser) inferUnlabelledUse(f arrow.Field, col *column) {
+	s, facts := c.s, col.summarize(c.ends)
 	switch {
 	case slices.Contains(s.Anomalies.By, f.Name):
-		c.use(f.Name, tidemill.AsKey, "each row is compared with the earlier rows of its key")
+		c.recordUse(f.Name, tidemill.AsKey, "each row is compared with the earlier rows of its key")
 	case slices.Contains(s.Ignore, f.Name):
-		c.use(f.Name, tidemill.AsLeftOut, whyIgnored)
+		c.recordUse(f.Name, tidemill.AsLeftOut, whyIgnored)
 	case f.Name == s.Time.Column:
-		c.add(found{name: f.Name, as: tidemill.AsTime, parts: timeParts()}, "the event time: uses the half hour of the day and the weekday")
+		c.add(featureColumn{name: f.Name, as: tidemill.AsTime, parts: timeParts()}, "the event time: uses the half hour of the day and the weekday")
 	case f.Name == s.Dedup.Column:
-		c.use(f.Name, tidemill.AsLeftOut, "it identifies the row (dedup.column)")
+		c.recordUse(f.Name, tidemill.AsLeftOut, "it identifies the row (dedup.column)")
 	case labelLike(f.Name) && facts.distinct <= 2:
-		c.use(f.Name, tidemill.AsLeftOut, "it looks like a label, which later rows will not have")
+		c.recordUse(f.Name, tidemill.AsLeftOut, "it looks like a label, which later rows will not have")
 	case facts.n >= minUnique && 100*facts.distinct >= 99*facts.n && (col.kind == text && !facts.times || facts.whole && (facts.wide || idLike(f.Name))):
-		c.use(f.Name, tidemill.AsLeftOut, "it differs in nearly every row, as an id does")
+		c.recordUse(f.Name, tidemill.AsLeftOut, "it differs in nearly every row, as an id does")
 	default:
 		before := len(c.found)
-		c.column(f, col)
+		c.inferColumnUse(f, col)
 		if len(c.found) > before {
-			c.adapt(col, facts)
+			c.adaptToUnlabelled(col, facts)
 		}
 	}
 }
 
-// adapt changes the use of the newest column from that in a job with a label to that in a job without one.
-func (c *chooser) adapt(col *column, facts facts) {
+// adaptToUnlabelled changes the use of the newest column from that in a job with a label to that in a job without one.
+func (c *chooser) adaptToUnlabelled(col *column, facts columnSummary) {
 	f, use := &c.found[len(c.found)-1], &c.choice.Columns[len(c.choice.Columns)-1]
 	f.subtract = 0 // the steps have a centre
 	switch {
@@ -120,10 +120,10 @@ func (c *chooser) adapt(col *column, facts facts) {
 		c.found, use.As, use.Why = c.found[:len(c.found)-1], tidemill.AsLeftOut, "lists and texts of several words are not counted"
 		return
 	case f.clock:
-		*f = found{name: c.addColumn(&builder{names: c.names()}, f.name+".hours", hoursOf(f.name)), as: tidemill.AsNumber}
+		*f = featureColumn{name: c.addColumn(&featureBuilder{names: c.examinedColumns()}, f.name+".hours", hoursExpr(f.name)), as: tidemill.AsNumber}
 		use.Why = "times of day, as a number of hours"
 	case f.parts != nil:
-		*f = found{name: f.name, as: tidemill.AsTime, parts: timeParts()}
+		*f = featureColumn{name: f.name, as: tidemill.AsTime, parts: timeParts()}
 		use.Why = "times: uses the half hour of the day and the weekday"
 	case f.as == tidemill.AsNamed, col.kind == boolean:
 		f.as = tidemill.AsCategory
@@ -146,13 +146,13 @@ func labelLike(name string) bool {
 func (c *chooser) addWindows(schema *arrow.Schema) {
 	s, by := c.s, c.s.Anomalies.By
 	name := strings.Join(by, "_") + "_" + windowed.Span(burstWindow)
-	if len(by) > 0 && len(by) <= windowed.MaxBy && s.Time.Column != "" && !s.Remembers() && valid(name) && !schema.HasField(name) {
+	if len(by) > 0 && len(by) <= windowed.MaxBy && s.Time.Column != "" && !s.Remembers() && isValidFeatureName(name) && !schema.HasField(name) {
 		s.Columns = append(slices.Clip(s.Columns), tidemill.MemorySpec{Name: name, Count: windowed.AllRows, By: by, Within: burstWindow})
-		c.use(name, tidemill.AsCount, fmt.Sprintf("rows with the same %s within %s", listed(by), windowed.Span(burstWindow)))
+		c.recordUse(name, tidemill.AsCount, fmt.Sprintf("rows with the same %s within %s", joinWithAnd(by), windowed.Span(burstWindow)))
 	}
 	for _, m := range s.Columns {
 		if m.Expr == "" && m.Recent == "" && !schema.HasField(m.Name) {
-			c.found = append(c.found, found{name: m.Name, as: tidemill.AsNumber})
+			c.found = append(c.found, featureColumn{name: m.Name, as: tidemill.AsNumber})
 		}
 	}
 }
@@ -164,13 +164,13 @@ func (c *chooser) suggestKeys(schema *arrow.Schema, parts []arrow.RecordBatch) {
 		if len(c.s.Anomalies.By) > 0 || f.as != tidemill.AsCategory || len(names) == maxKeys {
 			continue
 		}
-		facts := read(schema.Field(schema.FieldIndices(f.name)[0]), parts).factsOf(c.ends)
+		facts := readColumn(schema.Field(schema.FieldIndices(f.name)[0]), parts).summarize(c.ends)
 		if facts.distinct >= minKeyValues && facts.distinct < facts.n {
 			names = append(names, strconv.Quote(f.name))
 		}
 	}
 	if names != nil {
-		c.note("to find rows that are unusual only for their own user or device, name its column in anomalies.by, or with learn --by. Candidates are %s", listed(names))
+		c.note("to find rows that are unusual only for their own user or device, name its column in anomalies.by, or with learn --by. Candidates are %s", joinWithAnd(names))
 	}
 }
 
@@ -217,7 +217,7 @@ func ChooseSteps(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch
 			continue
 		}
 		var known bool
-		s.Features[i].Steps, known = feature.StepsOf(samples[j])
+		s.Features[i].Steps, known = feature.StepsFromSample(samples[j])
 		if !known {
 			unknown = append(unknown, strconv.Quote(names[j]))
 		}
@@ -226,7 +226,7 @@ func ChooseSteps(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch
 		}
 	}
 	if unknown != nil {
-		notes = append(notes, fmt.Sprintf("the topic's first rows have no value of %s, so only large changes will show there; set steps for such a feature, or submit the job again later", listed(unknown)))
+		notes = append(notes, fmt.Sprintf("the topic's first rows have no value of %s, so only large changes will show there; set steps for such a feature, or submit the job again later", joinWithAnd(unknown)))
 	}
 	return notes, nil
 }
@@ -248,7 +248,7 @@ func eachUsable(plan *feature.Plan, memory *windowed.Plan, log []arrow.RecordBat
 			}
 		}
 		skipped := slices.DeleteFunc(plan.Check(b.Rows, true), func(r feature.BadRow) bool { return r.Cause == tidemill.Earlier })
-		usable := feature.Drop(b.Rows, skipped)
+		usable := feature.DropRows(b.Rows, skipped)
 		b.Rows.Release()
 		err = f(usable)
 		usable.Release()

@@ -6,12 +6,12 @@ import "github.com/tidemill/tidemill"
 // separately and keeps inputs² numbers per class.
 const maxAutoStats = 1 << 21
 
-// learner returns the architecture for a job that names none. It prefers "auto", which learns best without tuning. If
+// defaultArchitecture returns the architecture for a job that names none. It prefers "auto", which learns best without tuning. If
 // there are too many classes for "auto", it returns "softmax", which learns all classes together.
-func (c *chooser) learner() string {
+func (c *chooser) defaultArchitecture() string {
 	inputs := 1
 	for _, f := range c.found {
-		inputs += f.inputs()
+		inputs += f.inputCount()
 	}
 	inputs = min(inputs, max(maxInputs, len(c.found)))
 	if classes := len(c.s.Label.Classes); classes > 2 && classes*inputs*inputs > maxAutoStats {

@@ -11,7 +11,7 @@ type checkpoint struct {
 	batches       int    // number of batches learned
 	done          int    // value of learner.done
 	state, recent []byte // the learned state and its recent rows, encoded
-	tables        []table
+	tables        []paramTable
 	dense, states [][]float32
 	labels        []float32
 }
@@ -25,7 +25,7 @@ func cloneAll(all [][]float32) [][]float32 {
 }
 
 // save copies a learner that has learned the given number of batches.
-func (c *checkpoint) save(l *learner, batches int) (err error) {
+func (c *checkpoint) save(l *trialLearner, batches int) (err error) {
 	*c = checkpoint{batches: batches, done: l.done, dense: cloneAll(l.dense), states: cloneAll(l.states), labels: slices.Clone(l.labels)}
 	for _, t := range l.tables {
 		c.tables = append(c.tables, t.clone())
@@ -40,11 +40,11 @@ func (c *checkpoint) save(l *learner, batches int) (err error) {
 }
 
 // restore gives the copy to a new learner. It can be called once.
-func (c *checkpoint) restore(l *learner) (err error) {
+func (c *checkpoint) restore(l *trialLearner) (err error) {
 	l.done, l.labels = c.done, c.labels
 	l.tables, l.dense, l.states = c.tables, c.dense, c.states
 	l.params.Dense = l.dense
-	if l.learned, err = l.m.Engine.(engine.Learner).LoadLearned(c.state); err != nil {
+	if l.learned, err = l.m.Engine.(engine.StatefulModel).LoadLearned(c.state); err != nil {
 		return err
 	}
 	if keeper, ok := l.learned.(engine.RecentKeeper); ok {

@@ -50,20 +50,20 @@ func Ignored(u tidemill.ColumnUse) bool { return u.As == tidemill.AsLeftOut && u
 // TaskGiven reports whether the job has set the label's type.
 func TaskGiven(c *tidemill.Choice) bool { return strings.HasSuffix(c.Label, whyGiven) }
 
-// Choose infers the settings that s omits: the label's type and classes, the architecture, and features for every
+// InferSettings infers the settings that s omits: the label's type and classes, the architecture, and features for every
 // usable column. It records its reasons in s.Choice.
 //
 // labels holds counts of the label's values, which may cover more rows than the sample. If it is nil, the sample's
 // labels are counted. With an empty sample, the schema alone decides. The error wraps tidemill.ErrInvalid and names the
 // part of the spec that is wrong.
-func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Labels) error {
+func InferSettings(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Labels) error {
 	c, parts := newChooser(s, sample)
 	if err := c.checkNamed(schema); err != nil {
 		return err
 	}
 	target := schema.Field(schema.FieldIndices(s.Label.Column)[0])
 	if labels == nil {
-		labels = NewLabels(s.Label.Column).Keeping()
+		labels = NewLabels(s.Label.Column).EnableSampling()
 		for _, p := range parts {
 			labels.Add(p)
 		}
@@ -71,46 +71,46 @@ func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Label
 	c.rows = labels.rows + labels.missing
 	open := s.Label.Type == "" && s.Label.AtLeast == nil && len(s.Label.Classes)+len(s.Label.Positive)+len(s.Label.Negative) == 0
 	given := s.Label.Type != ""
-	if err := c.label(target, labels); err != nil {
+	if err := c.inferLabel(target, labels); err != nil {
 		return err
 	}
 	if given && !TaskGiven(c.choice) {
 		c.choice.Label += whyGiven
 	}
 	if open {
-		c.keep(labels.Former)
+		c.matchPreviousLabel(labels.Former)
 	}
 	c.chooseOffset(labels)
-	leaks := labels.leaks(s.Label.Type)
+	leaks := labels.newLeakCheck(s.Label.Type)
 	for _, f := range schema.Fields() {
 		switch {
 		case f.Name == s.Label.Column:
-			c.use(f.Name, tidemill.AsLabel, c.choice.Label)
+			c.recordUse(f.Name, tidemill.AsLabel, c.choice.Label)
 			continue
 		case f.Name == s.Weight:
-			c.use(f.Name, tidemill.AsWeight, "the weight of each row")
+			c.recordUse(f.Name, tidemill.AsWeight, "the weight of each row")
 			continue
 		case slices.Contains(s.Ignore, f.Name):
-			c.use(f.Name, tidemill.AsLeftOut, whyIgnored)
+			c.recordUse(f.Name, tidemill.AsLeftOut, whyIgnored)
 			continue
 		case f.Name == s.Dedup.Column && f.Name != s.Time.Column:
-			c.use(f.Name, tidemill.AsLeftOut, "it identifies the row (dedup.column)")
+			c.recordUse(f.Name, tidemill.AsLeftOut, "it identifies the row (dedup.column)")
 			continue
 		case len(s.Updates.ID) == 1 && f.Name == s.Updates.ID[0]:
-			c.use(f.Name, tidemill.AsLeftOut, "it identifies the row (updates.id)")
+			c.recordUse(f.Name, tidemill.AsLeftOut, "it identifies the row (updates.id)")
 			continue
 		}
 		if feature.IsVector(f.Type) && edition.VectorFeatures.In(cmp.Or(s.Rules, tidemill.RulesNow)) {
-			c.vector(f.Name, parts)
+			c.useAsVector(f.Name, parts)
 			continue
 		}
-		col := read(f, parts)
-		c.column(f, col)
+		col := readColumn(f, parts)
+		c.inferColumnUse(f, col)
 		use := &c.choice.Columns[len(c.choice.Columns)-1]
 		if use.As == tidemill.AsLeftOut {
 			continue
 		}
-		if share := leaks.explains(f, use.As == tidemill.AsTime || use.As == tidemill.AsDate); share >= leakShare {
+		if share := leaks.explainedByColumn(f, use.As == tidemill.AsTime || use.As == tidemill.AsDate); share >= leakShare {
 			use.Tells = share
 			c.note("column %q alone explains %.0f %% of the label, so it may leak the label. If its value is not known at prediction time, exclude it with ignore: [%s]", f.Name, 100*share, f.Name)
 		}
@@ -119,10 +119,10 @@ func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Label
 		return &tidemill.InputError{What: fmt.Sprintf("no column other than the label %q is usable as a feature", s.Label.Column), Remedy: "list features in the job, or provide rows with more columns"}
 	}
 	if s.Architecture.Kind == "" {
-		s.Architecture.Kind = c.learner()
+		s.Architecture.Kind = c.defaultArchitecture()
 	}
-	c.fit()
-	s.Features, s.Ignore = c.features(), nil
+	c.fitModelLimits()
+	s.Features, s.Ignore = c.buildFeatures(), nil
 	s.Choice = c.choice
 	return nil
 }
@@ -166,17 +166,17 @@ func (c *chooser) checkNamed(schema *arrow.Schema) error {
 	return nil
 }
 
-// chooser holds the state of one call to Choose.
+// chooser holds the state of one call to InferSettings.
 type chooser struct {
 	s      *tidemill.Spec
 	choice *tidemill.Choice
 	ends   []int // row index at which each partition of the sample ends
 	rows   int   // number of the topic's rows whose labels were counted, including missing labels
-	found  []found
+	found  []featureColumn
 }
 
-// found describes a column from which features will be made.
-type found struct {
+// featureColumn describes a column from which features will be made.
+type featureColumn struct {
 	name     string
 	as       string
 	subtract float64
@@ -187,7 +187,7 @@ type found struct {
 	elements int      // length of the vector; 0 if the column is not a vector
 }
 
-func (c *chooser) use(name, as, why string) {
+func (c *chooser) recordUse(name, as, why string) {
 	c.choice.Columns = append(c.choice.Columns, tidemill.ColumnUse{Name: name, As: as, Why: why})
 }
 
@@ -196,14 +196,14 @@ func (c *chooser) note(format string, args ...any) {
 }
 
 // add records how a column is used, and the reason.
-func (c *chooser) add(f found, why string) {
-	c.use(f.name, f.as, why)
+func (c *chooser) add(f featureColumn, why string) {
+	c.recordUse(f.name, f.as, why)
 	c.found = append(c.found, f)
 }
 
-// vector uses a column of float lists as a vector. All lists must have the same length, and the job's vectors may have
+// useAsVector uses a column of float lists as a vector. All lists must have the same length, and the job's vectors may have
 // at most maxColumns elements in total.
-func (c *chooser) vector(name string, parts []arrow.RecordBatch) {
+func (c *chooser) useAsVector(name string, parts []arrow.RecordBatch) {
 	var lists []arrow.Array
 	for _, part := range parts {
 		for _, at := range part.Schema().FieldIndices(name) {
@@ -217,68 +217,68 @@ func (c *chooser) vector(name string, parts []arrow.RecordBatch) {
 	}
 	switch {
 	case length == 0 || !same:
-		c.use(name, tidemill.AsLeftOut, "lists of numbers that are empty or differ in length; a vector needs the same length in every row")
+		c.recordUse(name, tidemill.AsLeftOut, "lists of numbers that are empty or differ in length; a vector needs the same length in every row")
 	case total > maxColumns:
-		c.use(name, tidemill.AsLeftOut, fmt.Sprintf("a vector of %d numbers; to use more than %d numbers in all, list it under features", length, maxColumns))
+		c.recordUse(name, tidemill.AsLeftOut, fmt.Sprintf("a vector of %d numbers; to use more than %d numbers in all, list it under features", length, maxColumns))
 	default:
-		c.add(found{name: name, as: tidemill.AsVector, elements: length}, fmt.Sprintf("a list of %d numbers in every row", length))
+		c.add(featureColumn{name: name, as: tidemill.AsVector, elements: length}, fmt.Sprintf("a list of %d numbers in every row", length))
 	}
 }
 
-// column infers how a column is used.
-func (c *chooser) column(f arrow.Field, col *column) {
-	facts := col.factsOf(c.ends)
+// inferColumnUse infers how a column is used.
+func (c *chooser) inferColumnUse(f arrow.Field, col *column) {
+	facts := col.summarize(c.ends)
 	empty := ""
 	if facts.n == 0 && col.len() > 0 {
 		empty = "; empty in all sampled rows"
 	}
 	switch col.kind {
 	case other:
-		c.use(f.Name, tidemill.AsLeftOut, fmt.Sprintf("the type %s is not supported as a feature", f.Type))
+		c.recordUse(f.Name, tidemill.AsLeftOut, fmt.Sprintf("the type %s is not supported as a feature", f.Type))
 	case list:
-		c.add(found{name: f.Name, as: tidemill.AsWords}, "a list of values"+empty)
+		c.add(featureColumn{name: f.Name, as: tidemill.AsWords}, "a list of values"+empty)
 	case boolean:
-		c.add(found{name: f.Name, as: tidemill.AsNumber}, "true or false"+empty)
+		c.add(featureColumn{name: f.Name, as: tidemill.AsNumber}, "true or false"+empty)
 	case moment:
 		facts.unit = 1
-		c.time(f.Name, col, facts, "times")
+		c.chooseTimeParts(f.Name, col, facts, "times")
 	case text:
-		c.text(f.Name, col, facts, empty)
+		c.inferTextUse(f.Name, col, facts, empty)
 	default:
-		c.number(f.Name, col, facts, empty)
+		c.inferNumberUse(f.Name, col, facts, empty)
 	}
 }
 
-func (c *chooser) number(name string, col *column, f facts, empty string) {
+func (c *chooser) inferNumberUse(name string, col *column, f columnSummary, empty string) {
 	switch {
 	case f.n == 0 && col.whole:
-		c.add(found{name: name, as: tidemill.AsBoth}, "an integer type"+empty)
+		c.add(featureColumn{name: name, as: tidemill.AsBoth}, "an integer type"+empty)
 		return
 	case f.n == 0:
-		c.add(found{name: name, as: tidemill.AsNumber}, "a floating-point type"+empty)
+		c.add(featureColumn{name: name, as: tidemill.AsNumber}, "a floating-point type"+empty)
 		return
 	case f.unit > 0:
-		c.time(name, col, f, "Unix times")
+		c.chooseTimeParts(name, col, f, "Unix times")
 		return
 	case f.isRowNumber(name, c.rows):
-		c.use(name, tidemill.AsLeftOut, "a row number")
+		c.recordUse(name, tidemill.AsLeftOut, "a row number")
 		return
 	case f.wide && f.distinct < f.n:
-		c.add(found{name: name, as: tidemill.AsCategory}, fmt.Sprintf("integer ids of up to %d digits, %d distinct values in %d rows", len(short(max(f.high, -f.low))), f.distinct, f.n))
+		c.add(featureColumn{name: name, as: tidemill.AsCategory}, fmt.Sprintf("integer ids of up to %d digits, %d distinct values in %d rows", len(formatNumber(max(f.high, -f.low))), f.distinct, f.n))
 		return
 	}
-	found := found{name: name, as: tidemill.AsNumber}
+	found := featureColumn{name: name, as: tidemill.AsNumber}
 	if math.Abs(f.mean) > 1e4*f.sd && f.sd > 0 {
 		// Models compute in float32, which loses small differences between large numbers.
 		found.subtract = math.Round(f.mean)
 	}
-	why := fmt.Sprintf("numbers from %s to %s", short(f.low), short(f.high))
+	why := fmt.Sprintf("numbers from %s to %s", formatNumber(f.low), formatNumber(f.high))
 	switch {
 	case f.distinct == 1:
-		why = fmt.Sprintf("%s in all sampled rows", short(f.low))
+		why = fmt.Sprintf("%s in all sampled rows", formatNumber(f.low))
 	case f.distinct > 2 && f.whole:
 		found.as = tidemill.AsBoth
-		why = fmt.Sprintf("whole numbers from %s to %s", short(f.low), short(f.high))
+		why = fmt.Sprintf("whole numbers from %s to %s", formatNumber(f.low), formatNumber(f.high))
 	case f.distinct > 2 && f.distinct*20 <= f.n:
 		found.as = tidemill.AsBoth
 		why = fmt.Sprintf("numbers with only %d distinct values", f.distinct)
@@ -286,37 +286,37 @@ func (c *chooser) number(name string, col *column, f facts, empty string) {
 	c.add(found, why)
 }
 
-func (c *chooser) text(name string, col *column, f facts, empty string) {
+func (c *chooser) inferTextUse(name string, col *column, f columnSummary, empty string) {
 	switch {
 	case f.n == 0:
-		c.add(found{name: name, as: tidemill.AsCategory}, "a text type"+empty)
+		c.add(featureColumn{name: name, as: tidemill.AsCategory}, "a text type"+empty)
 	case f.times:
-		c.time(name, col, f, "times")
+		c.chooseTimeParts(name, col, f, "times")
 	case f.clocks && f.distinct > 2:
-		c.add(found{name: name, as: tidemill.AsTime, clock: true}, "times of day: uses the hour, and the time as a number of hours")
+		c.add(featureColumn{name: name, as: tidemill.AsTime, clock: true}, "times of day: uses the hour, and the time as a number of hours")
 	case f.words > 1.2 && f.distinct > 20:
-		found, why := found{name: name, as: tidemill.AsWords}, fmt.Sprintf("text of %.1f words on average", f.words)
+		found, why := featureColumn{name: name, as: tidemill.AsWords}, fmt.Sprintf("text of %.1f words on average", f.words)
 		if 2*f.distinct <= f.n {
 			found.as, why = tidemill.AsNamed, fmt.Sprintf("%s, %d distinct values in %d rows", why, f.distinct, f.n)
 		}
 		// A computed column cannot refer to another computed column.
-		found.length = found.as == tidemill.AsWords && edition.TextLengths.In(cmp.Or(c.s.Rules, tidemill.RulesNow)) && !computed(c.s, name)
-		if most := c.words(); f.longest > most {
+		found.length = found.as == tidemill.AsWords && edition.TextLengths.In(cmp.Or(c.s.Rules, tidemill.RulesNow)) && !isComputedColumn(c.s, name)
+		if most := c.wordsPerText(); f.longest > most {
 			why += fmt.Sprintf("; only the first %d words of each text are used, and the longest has %d", most, f.longest)
 		}
 		c.add(found, why)
 	case f.distinct == f.n && f.n >= minUnique:
-		c.add(found{name: name, as: tidemill.AsCategory}, "text, unique in every sampled row: useful only if values repeat later")
+		c.add(featureColumn{name: name, as: tidemill.AsCategory}, "text, unique in every sampled row: useful only if values repeat later")
 	default:
 		if f.amounts && f.distinct > 2 {
 			c.note("column %q holds text such as %q and is used as a category; to use it as a number, remove the unit from its values", name, col.first())
 		}
-		c.add(found{name: name, as: tidemill.AsCategory}, fmt.Sprintf("text, %d distinct values in %d rows", f.distinct, f.n))
+		c.add(featureColumn{name: name, as: tidemill.AsCategory}, fmt.Sprintf("text, %d distinct values in %d rows", f.distinct, f.n))
 	}
 }
 
-// seconds returns the Unix time of row i. unit is the column's units per second, or 0 for a text column.
-func (c *column) seconds(i int, unit float64) float64 {
+// unixSeconds returns the Unix time of row i. unit is the column's units per second, or 0 for a text column.
+func (c *column) unixSeconds(i int, unit float64) float64 {
 	if c.kind == text {
 		t, _ := tidemill.ParseTime(strings.TrimSpace(c.texts[i]))
 		return float64(t.Unix())
@@ -324,9 +324,9 @@ func (c *column) seconds(i int, unit float64) float64 {
 	return c.numbers[i] / unit
 }
 
-// time chooses the features of a time column: the parts, such as hour or weekday, that vary in the sample. If the
+// chooseTimeParts chooses the features of a time column: the parts, such as hour or weekday, that vary in the sample. If the
 // column is not the row's event time, the time in years may be used too. f.unit is the column's units per second.
-func (c *chooser) time(name string, col *column, f facts, what string) {
+func (c *chooser) chooseTimeParts(name string, col *column, f columnSummary, what string) {
 	const day, year = 86400, 365.2425 * 86400
 	hours, days, months := map[int]bool{}, map[int]bool{}, map[time.Month]bool{}
 	low, high, last := math.Inf(1), math.Inf(-1), math.Inf(-1)
@@ -338,7 +338,7 @@ func (c *chooser) time(name string, col *column, f facts, what string) {
 		if !ok {
 			continue
 		}
-		sec := col.seconds(i, f.unit)
+		sec := col.unixSeconds(i, f.unit)
 		if sec < last {
 			falls++
 		}
@@ -347,7 +347,7 @@ func (c *chooser) time(name string, col *column, f facts, what string) {
 		days[int(math.Floor(sec/day))%7] = true
 		months[time.Unix(int64(sec), 0).UTC().Month()] = true
 	}
-	found := found{name: name, as: tidemill.AsTime}
+	found := featureColumn{name: name, as: tidemill.AsTime}
 	if len(hours) != 1 {
 		found.parts = append(found.parts, tidemill.PartHour)
 	}
@@ -359,12 +359,12 @@ func (c *chooser) time(name string, col *column, f facts, what string) {
 		found.parts = append(found.parts, tidemill.PartWeek, tidemill.PartMonth)
 	}
 	if len(found.parts) == 0 {
-		c.use(name, tidemill.AsLeftOut, what+ofOneHour)
+		c.recordUse(name, tidemill.AsLeftOut, what+ofOneHour)
 		return
 	}
-	why := fmt.Sprintf("%s: uses the %s", what, listed(found.parts))
+	why := fmt.Sprintf("%s: uses the %s", what, joinWithAnd(found.parts))
 	if !own && high-low >= minYears*year {
-		found.as, found.years = tidemill.AsDate, yearsOf(name, col.kind, f.unit)
+		found.as, found.years = tidemill.AsDate, yearsExpr(name, col.kind, f.unit)
 		why += ", and the time as a number of years, because the rows are not sorted by it"
 	} else {
 		why += partsOnly
@@ -391,9 +391,9 @@ func HoldsTimes(u tidemill.ColumnUse) bool {
 // times.
 func TimeColumns(schema *arrow.Schema, sample []arrow.RecordBatch) (names []string) {
 	for _, f := range schema.Fields() {
-		col := read(f, sample)
+		col := readColumn(f, sample)
 		c := &chooser{s: &tidemill.Spec{}, choice: &tidemill.Choice{}, ends: []int{col.len()}}
-		c.column(f, col)
+		c.inferColumnUse(f, col)
 		ofDay := len(c.found) > 0 && c.found[0].clock
 		if u := c.choice.Columns[0]; !ofDay && (HoldsTimes(u) || u.As == tidemill.AsDate) {
 			names = append(names, f.Name)
@@ -405,9 +405,9 @@ func TimeColumns(schema *arrow.Schema, sample []arrow.RecordBatch) (names []stri
 // minYears is the number of years that a time column must span before it is used as a number.
 const minYears = 2
 
-// yearsOf returns the expression that converts a time column to years since 1970.
-func yearsOf(name string, k kind, unit float64) string {
-	seconds := quoted(name)
+// yearsExpr returns the expression that converts a time column to years since 1970.
+func yearsExpr(name string, k columnKind, unit float64) string {
+	seconds := quoteColumn(name)
 	switch k {
 	case text:
 		seconds = "EXTRACT(EPOCH FROM CAST(" + seconds + " AS TIMESTAMP))"
@@ -417,11 +417,11 @@ func yearsOf(name string, k kind, unit float64) string {
 	return seconds + " / " + strconv.FormatFloat(31_556_952*max(1, unit), 'f', -1, 64)
 }
 
-// quoted quotes a column's name for use in an expression.
-func quoted(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
+// quoteColumn quotes a column's name for use in an expression.
+func quoteColumn(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
-// listed joins words in the form "a, b and c".
-func listed(words []string) string {
+// joinWithAnd joins words in the form "a, b and c".
+func joinWithAnd(words []string) string {
 	if len(words) < 2 {
 		return strings.Join(words, "")
 	}
@@ -432,26 +432,26 @@ func listed(words []string) string {
 func (c *column) first() string {
 	for i, ok := range c.present {
 		if ok {
-			return c.write(i)
+			return c.formatValue(i)
 		}
 	}
 	return ""
 }
 
-// short formats a number for a message.
-func short(x float64) string {
+// formatNumber formats a number for a message.
+func formatNumber(x float64) string {
 	if x == math.Trunc(x) && math.Abs(x) < 1e15 {
 		return fmt.Sprintf("%.0f", x)
 	}
 	return fmt.Sprintf("%.4g", x)
 }
 
-// fit reduces the chosen features to the limits of a model. It first stops using numeric columns as categories, and
+// fitModelLimits reduces the chosen features to the limits of a model. It first stops using numeric columns as categories, and
 // then drops whole columns.
-func (c *chooser) fit() {
+func (c *chooser) fitModelLimits() {
 	inputs := 1
 	for _, f := range c.found {
-		inputs += f.inputs()
+		inputs += f.inputCount()
 	}
 	if inputs > maxInputs {
 		dropped := 0
@@ -477,7 +477,7 @@ func (c *chooser) fit() {
 	}
 }
 
-func (f found) inputs() int {
+func (f featureColumn) inputCount() int {
 	switch f.as {
 	case tidemill.AsNumber:
 		return perNumber

@@ -47,7 +47,7 @@ func choose(t *testing.T, text string, s tidemill.Spec) *tidemill.Spec {
 	t.Helper()
 	schema, sample := table(t, text)
 	s.Model, s.Stream.Topic = "m", "t"
-	if err := autospec.Choose(&s, schema, sample, nil); err != nil {
+	if err := autospec.InferSettings(&s, schema, sample, nil); err != nil {
 		t.Fatal(err)
 	}
 	spec.Defaults(&s)
@@ -197,7 +197,7 @@ func TestRefused(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			schema, sample := table(t, tt.text)
 			s := &tidemill.Spec{Model: "m", Stream: tidemill.StreamSpec{Topic: "t"}, Label: tidemill.LabelSpec{Column: tt.label}}
-			err := autospec.Choose(s, schema, sample, nil)
+			err := autospec.InferSettings(s, schema, sample, nil)
 			if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("Choose says %v, want %q", err, tt.want)
 			}
@@ -211,7 +211,7 @@ func TestNoRows(t *testing.T) {
 		{Name: "user", Type: arrow.BinaryTypes.String}, {Name: "price", Type: arrow.PrimitiveTypes.Float64}, {Name: "y", Type: arrow.PrimitiveTypes.Int64},
 	}, nil)
 	s := &tidemill.Spec{Model: "m", Stream: tidemill.StreamSpec{Topic: "t"}, Label: tidemill.LabelSpec{Column: "y", Type: tidemill.Binary}}
-	if err := autospec.Choose(s, schema, nil, nil); err != nil {
+	if err := autospec.InferSettings(s, schema, nil, nil); err != nil {
 		t.Fatal(err)
 	}
 	spec.Defaults(s)
@@ -238,7 +238,7 @@ func TestLabelOfAnEmptyTopic(t *testing.T) {
 	for want, typ := range map[string]arrow.DataType{tidemill.Binary: arrow.PrimitiveTypes.Int64, tidemill.Regression: arrow.PrimitiveTypes.Float64} {
 		s := tidemill.Spec{Rules: tidemill.RulesNow, Label: tidemill.LabelSpec{Column: "y"}}
 		schema := arrow.NewSchema([]arrow.Field{{Name: "x", Type: arrow.PrimitiveTypes.Float64}, {Name: "y", Type: typ}}, nil)
-		if err := autospec.Choose(&s, schema, nil, nil); err != nil {
+		if err := autospec.InferSettings(&s, schema, nil, nil); err != nil {
 			t.Fatal(err)
 		}
 		if notes := strings.Join(s.Choice.Notes, "\n"); s.Label.Type != want || !strings.Contains(notes, "assumed to be a "+want) {

@@ -15,7 +15,7 @@ func WithClasses(s *tidemill.Spec, added []string) *tidemill.Spec {
 		return &out
 	}
 	choice := *s.Choice
-	choice.Label = fmt.Sprintf("one of %d classes (multiclass): %s", len(out.Label.Classes), shown(out.Label.Classes))
+	choice.Label = fmt.Sprintf("one of %d classes (multiclass): %s", len(out.Label.Classes), formatClasses(out.Label.Classes))
 	choice.Columns = slices.Clone(choice.Columns)
 	for i, u := range choice.Columns {
 		if u.As == tidemill.AsLabel {

@@ -12,55 +12,55 @@ import (
 // which weights words by rarity.
 const maxWords, autoWords = 64, 256
 
-// words returns the number of words that the job reads of each text.
-func (c *chooser) words() int {
+// wordsPerText returns the number of words that the job reads of each text.
+func (c *chooser) wordsPerText() int {
 	if k := c.s.Architecture.Kind; k != "" && k != tidemill.Auto {
 		return maxWords
 	}
 	return autoWords
 }
 
-// features converts the chosen columns to features, in the form that the job's architecture needs.
-func (c *chooser) features() []tidemill.FeatureSpec {
-	b := builder{auto: c.s.Architecture.Kind == tidemill.Auto, rows: c.choice.Rows, names: c.names()}
+// buildFeatures converts the chosen columns to features, in the form that the job's architecture needs.
+func (c *chooser) buildFeatures() []tidemill.FeatureSpec {
+	b := featureBuilder{auto: c.s.Architecture.Kind == tidemill.Auto, rows: c.choice.Rows, names: c.examinedColumns()}
 	for _, f := range c.found {
 		switch f.as {
 		case tidemill.AsNumber:
-			b.number(f)
+			b.addNumeric(f)
 		case tidemill.AsBoth:
-			b.number(f)
-			b.add(tidemill.FeatureSpec{Name: b.free(f.name + "="), Column: f.name, Hash: &tidemill.HashSpec{}})
+			b.addNumeric(f)
+			b.add(tidemill.FeatureSpec{Name: b.unusedName(f.name + "="), Column: f.name, Hash: &tidemill.HashSpec{}})
 		case tidemill.AsVector:
-			b.add(tidemill.FeatureSpec{Name: b.plain(f.name), Column: f.name, Length: f.elements})
+			b.add(tidemill.FeatureSpec{Name: b.mainFeatureName(f.name), Column: f.name, Length: f.elements})
 		case tidemill.AsCategory:
-			b.add(tidemill.FeatureSpec{Name: b.plain(f.name), Column: f.name, Hash: &tidemill.HashSpec{}})
+			b.add(tidemill.FeatureSpec{Name: b.mainFeatureName(f.name), Column: f.name, Hash: &tidemill.HashSpec{}})
 		case tidemill.AsWords, tidemill.AsNamed:
 			if f.as == tidemill.AsNamed {
-				b.add(tidemill.FeatureSpec{Name: b.plain(f.name), Column: f.name, Hash: &tidemill.HashSpec{}})
+				b.add(tidemill.FeatureSpec{Name: b.mainFeatureName(f.name), Column: f.name, Hash: &tidemill.HashSpec{}})
 			}
-			b.add(tidemill.FeatureSpec{Name: b.free(f.name + ".words"), Column: f.name, MultiHot: &tidemill.MultiHot{Max: maxWords}})
+			b.add(tidemill.FeatureSpec{Name: b.unusedName(f.name + ".words"), Column: f.name, MultiHot: &tidemill.MultiHot{Max: maxWords}})
 			if f.length && b.auto {
-				c.addComputedNumber(&b, f.name+".length", "LENGTH("+quoted(f.name)+")")
+				c.addComputedNumber(&b, f.name+".length", "LENGTH("+quoteColumn(f.name)+")")
 			}
 		case tidemill.AsTime, tidemill.AsDate:
 			if f.years != "" {
 				c.addComputedNumber(&b, f.name+".years", f.years)
 			}
 			if f.clock {
-				at := hoursOf(f.name)
+				at := hoursExpr(f.name)
 				c.addComputedNumber(&b, f.name+".hours", at)
 				b.add(tidemill.FeatureSpec{Column: c.addColumn(&b, f.name+".hour", "FLOOR("+at+")"), Hash: &tidemill.HashSpec{}})
 			}
 			for _, part := range f.parts {
-				b.add(tidemill.FeatureSpec{Name: b.free(f.name + "." + part), Column: f.name, Part: part})
+				b.add(tidemill.FeatureSpec{Name: b.unusedName(f.name + "." + part), Column: f.name, Part: part})
 			}
 		}
 	}
 	return b.out
 }
 
-// names returns the set of the columns that have been looked at.
-func (c *chooser) names() map[string]bool {
+// examinedColumns returns the set of the columns that have been looked at.
+func (c *chooser) examinedColumns() map[string]bool {
 	all := map[string]bool{}
 	for _, u := range c.choice.Columns {
 		all[u.Name] = true
@@ -68,31 +68,31 @@ func (c *chooser) names() map[string]bool {
 	return all
 }
 
-// hoursOf returns the expression that converts a time of day to hours.
-func hoursOf(column string) string {
-	return "EXTRACT(EPOCH FROM CAST('1970-01-01 ' || TRIM(" + quoted(column) + ") AS TIMESTAMP)) / 3600"
+// hoursExpr returns the expression that converts a time of day to hours.
+func hoursExpr(column string) string {
+	return "EXTRACT(EPOCH FROM CAST('1970-01-01 ' || TRIM(" + quoteColumn(column) + ") AS TIMESTAMP)) / 3600"
 }
 
 // addColumn adds a computed column to the job and returns its name, which is the requested name or a variant of it.
-func (c *chooser) addColumn(b *builder, want, expr string) string {
-	name := b.free(want)
+func (c *chooser) addColumn(b *featureBuilder, want, expr string) string {
+	name := b.unusedName(want)
 	c.s.Columns = append(slices.Clip(c.s.Columns), tidemill.MemorySpec{Name: name, Expr: expr})
 	return name
 }
 
 // addComputedNumber adds a computed numeric column to the job, and a feature for it.
-func (c *chooser) addComputedNumber(b *builder, want, expr string) {
-	b.number(found{name: c.addColumn(b, want, expr)})
+func (c *chooser) addComputedNumber(b *featureBuilder, want, expr string) {
+	b.addNumeric(featureColumn{name: c.addColumn(b, want, expr)})
 }
 
-type builder struct {
+type featureBuilder struct {
 	auto  bool
 	rows  int
 	names map[string]bool // names that a feature or a column already has
 	out   []tidemill.FeatureSpec
 }
 
-func (b *builder) add(f tidemill.FeatureSpec) {
+func (b *featureBuilder) add(f tidemill.FeatureSpec) {
 	if b.auto && f.MultiHot != nil {
 		f.MultiHot = &tidemill.MultiHot{Words: true, Max: autoWords}
 	}
@@ -102,29 +102,29 @@ func (b *builder) add(f tidemill.FeatureSpec) {
 	b.out = append(b.out, f)
 }
 
-// number adds a numeric feature. Architecture auto takes the number unchanged. Other architectures get it standardized,
+// addNumeric adds a numeric feature. Architecture auto takes the number unchanged. Other architectures get it standardized,
 // and also in buckets, which let a linear model fit a curve.
-func (b *builder) number(f found) {
-	x := tidemill.FeatureSpec{Name: b.plain(f.name), Column: f.name, Subtract: f.subtract}
+func (b *featureBuilder) addNumeric(f featureColumn) {
+	x := tidemill.FeatureSpec{Name: b.mainFeatureName(f.name), Column: f.name, Subtract: f.subtract}
 	if b.auto {
 		b.add(x)
 		return
 	}
 	x.Standardize = &tidemill.Standardize{}
 	b.add(x)
-	b.add(tidemill.FeatureSpec{Name: b.free(f.name + ".bucket"), Column: f.name, Bucketize: &tidemill.Bucketize{Quantiles: buckets, LearnRows: 200}})
+	b.add(tidemill.FeatureSpec{Name: b.unusedName(f.name + ".bucket"), Column: f.name, Bucketize: &tidemill.Bucketize{Quantiles: buckets, LearnRows: 200}})
 }
 
-// plain returns the name for a column's main feature: the column's own name, if that is a valid feature name.
-func (b *builder) plain(name string) string {
-	if valid(name) {
+// mainFeatureName returns the name for a column's main feature: the column's own name, if that is a valid feature name.
+func (b *featureBuilder) mainFeatureName(name string) string {
+	if isValidFeatureName(name) {
 		return name
 	}
-	return b.free(name)
+	return b.unusedName(name)
 }
 
-// free returns an unused, valid feature name that is derived from the requested name.
-func (b *builder) free(want string) string {
+// unusedName returns an unused, valid feature name that is derived from the requested name.
+func (b *featureBuilder) unusedName(want string) string {
 	name := strings.Map(func(r rune) rune {
 		if r < ' ' || r == utf8.RuneError {
 			return '_'
@@ -145,6 +145,6 @@ func (b *builder) free(want string) string {
 // maxName is the maximum length of a feature's name, in bytes.
 const maxName = 128
 
-func valid(name string) bool {
+func isValidFeatureName(name string) bool {
 	return name != "" && len(name) <= maxName && utf8.ValidString(name) && !slices.ContainsFunc([]rune(name), func(r rune) bool { return r < ' ' })
 }

@@ -32,7 +32,7 @@ type Labels struct {
 	mean    float64        // mean of the numeric labels
 	square  float64        // sum of the squared deviations of the numeric labels from their mean
 	words   map[string]int // number of rows per placeholder for a missing label, such as NA
-	kept    *labelSample   // sample of rows for the leak check; nil unless Keeping was called
+	kept    *labelSample   // sample of rows for the leak check; nil unless EnableSampling was called
 }
 
 // NewLabels returns empty counts for a column.
@@ -40,9 +40,9 @@ func NewLabels(column string) *Labels {
 	return &Labels{column: column, counts: map[string]int{}, whole: true, words: map[string]int{}}
 }
 
-// Keeping turns on sampling: l then stores a sample of rows for each label value, however rare. Choose uses the sample
+// EnableSampling turns on sampling: l then stores a sample of rows for each label value, however rare. Choose uses the sample
 // to find columns that leak the label.
-func (l *Labels) Keeping() *Labels {
+func (l *Labels) EnableSampling() *Labels {
 	l.kept = newLabelSample()
 	return l
 }
@@ -54,7 +54,7 @@ func (l *Labels) Add(rec arrow.RecordBatch) {
 		l.missing += int(rec.NumRows())
 		return
 	}
-	c := read(rec.Schema().Field(at[0]), []arrow.RecordBatch{rec})
+	c := readColumn(rec.Schema().Field(at[0]), []arrow.RecordBatch{rec})
 	if l.kept != nil {
 		l.kept.add(rec, at[0], c)
 	}
@@ -66,7 +66,7 @@ func (l *Labels) Add(rec arrow.RecordBatch) {
 			}
 			continue
 		}
-		v := c.write(i)
+		v := c.formatValue(i)
 		l.rows++
 		if c.kind == number {
 			l.whole = l.whole && c.numbers[i] == math.Trunc(c.numbers[i])
@@ -84,8 +84,8 @@ func (l *Labels) Add(rec arrow.RecordBatch) {
 	}
 }
 
-// times reports whether all values are times, written as text.
-func (l *Labels) times() bool {
+// areTextTimes reports whether all values are times, written as text.
+func (l *Labels) areTextTimes() bool {
 	for v := range l.counts {
 		if _, err := tidemill.ParseTime(strings.TrimSpace(v)); err != nil {
 			return false
@@ -143,9 +143,9 @@ func oneOf(words []string, v string) bool {
 // deviation returns the standard deviation of the numeric labels.
 func (l *Labels) deviation() float64 { return math.Sqrt(l.square / float64(max(1, l.rows))) }
 
-// offset returns a round number near the labels' mean, to be subtracted from them. It returns 0 unless the labels are
+// centeringOffset returns a round number near the labels' mean, to be subtracted from them. It returns 0 unless the labels are
 // so far from 0 that one standard deviation spans fewer than 256 float32 values.
-func (l *Labels) offset() float64 {
+func (l *Labels) centeringOffset() float64 {
 	step := math.Abs(l.mean) / (1 << 23)
 	if l.rows < 2 || !(l.deviation() > 0 && l.deviation() < 256*step) {
 		return 0
@@ -161,7 +161,7 @@ func (c *chooser) chooseOffset(l *Labels) {
 	if s.Type != tidemill.Regression || s.Offset != 0 {
 		return
 	}
-	s.Offset = l.offset()
+	s.Offset = l.centeringOffset()
 	if l.Former != nil && l.Former.Column == s.Column && l.Former.Offset != 0 {
 		s.Offset = l.Former.Offset
 	}
@@ -171,9 +171,9 @@ func (c *chooser) chooseOffset(l *Labels) {
 	}
 }
 
-// Plain reports whether at least 95 % of the labels are 0, 1, true or false. It also returns true if there are no
+// AreMostlyBoolean reports whether at least 95 % of the labels are 0, 1, true or false. It also returns true if there are no
 // labels.
-func (l *Labels) Plain() bool {
+func (l *Labels) AreMostlyBoolean() bool {
 	return 20*(l.counts["0"]+l.counts["1"]+l.counts["true"]+l.counts["false"]) >= 19*l.rows
 }
 
@@ -189,13 +189,13 @@ var (
 	}
 )
 
-// label infers the task (binary, multiclass or regression) and completes the label spec.
-func (c *chooser) label(f arrow.Field, l *Labels) error {
+// inferLabel infers the task (binary, multiclass or regression) and completes the label spec.
+func (c *chooser) inferLabel(f arrow.Field, l *Labels) error {
 	s, k := &c.s.Label, kindOf(f.Type)
 	if k == list || k == other || k == moment {
 		return tidemill.Invalid("column %q is of type %s and cannot be a label", "choose a numeric, text or boolean column", f.Name, f.Type)
 	}
-	if k == text && l.times() {
+	if k == text && l.areTextTimes() {
 		return tidemill.Invalid("column %q holds times, which cannot be a label", "choose a numeric, text or boolean column", f.Name)
 	}
 	if s.Missing == "" {
@@ -211,7 +211,7 @@ func (c *chooser) label(f arrow.Field, l *Labels) error {
 	case s.Type == tidemill.Regression || s.AtLeast != nil || len(s.Classes) > 0 || len(s.Positive)+len(s.Negative) > 0:
 		// The job specifies the label completely.
 	case s.Type == tidemill.Multiclass:
-		return c.classes(k, values, l)
+		return c.setClasses(k, values, l)
 	case !specified && k == number && len(values) == 0 && edition.AssumedLabelType.In(c.s.Rules):
 		s.Type = tidemill.Regression
 		if arrow.IsInteger(f.Type.ID()) {
@@ -219,14 +219,14 @@ func (c *chooser) label(f arrow.Field, l *Labels) error {
 		}
 		c.note("no row has a label yet, so column %q is assumed to be a %s label because of its type; set label.type to override this", f.Name, s.Type)
 		if s.Type == tidemill.Binary {
-			return c.binary(k, values, l)
+			return c.setBinaryLabel(k, values, l)
 		}
-	case s.Type == tidemill.Binary || !specified && (k == boolean || len(values) <= 2 && !l.many && !c.sparse(k, values, l)):
-		return c.binary(k, values, l)
+	case s.Type == tidemill.Binary || !specified && (k == boolean || len(values) <= 2 && !l.many && !c.tooFewForBinary(k, values, l)):
+		return c.setBinaryLabel(k, values, l)
 	case k == number && !c.numbersAreClasses(values, l):
 		s.Type = tidemill.Regression
 	case k == number || k == text:
-		return c.classes(k, values, l)
+		return c.setClasses(k, values, l)
 	}
 	if s.Type == "" {
 		s.Type = tidemill.Binary
@@ -238,16 +238,16 @@ func (c *chooser) label(f arrow.Field, l *Labels) error {
 	case s.Type == tidemill.Regression:
 		c.choice.Label = "a number to predict (regression)"
 	case s.AtLeast != nil:
-		c.choice.Label = fmt.Sprintf("yes or no (binary): values of %s or more are positive", short(*s.AtLeast))
+		c.choice.Label = fmt.Sprintf("yes or no (binary): values of %s or more are positive", formatNumber(*s.AtLeast))
 	default:
 		c.choice.Label = s.Type + whyGiven
 	}
 	return nil
 }
 
-// sparse reports whether a numeric label has too little data to be called binary: no rows at all, or fewer than 20 rows
+// tooFewForBinary reports whether a numeric label has too little data to be called binary: no rows at all, or fewer than 20 rows
 // that include fractions.
-func (c *chooser) sparse(k kind, values []string, l *Labels) bool {
+func (c *chooser) tooFewForBinary(k columnKind, values []string, l *Labels) bool {
 	return k == number && (len(values) == 0 || !l.whole && l.rows < 20)
 }
 
@@ -265,7 +265,7 @@ func (c *chooser) numbersAreClasses(values []string, l *Labels) bool {
 	return true
 }
 
-func (c *chooser) binary(k kind, values []string, l *Labels) error {
+func (c *chooser) setBinaryLabel(k columnKind, values []string, l *Labels) error {
 	s := &c.s.Label
 	s.Type = tidemill.Binary
 	if k == boolean {
@@ -283,7 +283,7 @@ func (c *chooser) binary(k kind, values []string, l *Labels) error {
 	case len(values) > 2 || l.many:
 		return tidemill.Invalid("column %q has %d different values, but a binary label needs two", "list the positive values in label.positive, or choose another label.type", s.Column, len(values))
 	}
-	yes, why := positive(k, values)
+	yes, why := pickPositiveClass(k, values)
 	s.Positive, s.Negative = []string{yes}, nil
 	for _, v := range values {
 		if v != yes {
@@ -302,9 +302,9 @@ func (c *chooser) binary(k kind, values []string, l *Labels) error {
 	return nil
 }
 
-// positive picks the positive class from one or two values, and returns the reason. It ignores their frequencies, so
+// pickPositiveClass picks the positive class from one or two values, and returns the reason. It ignores their frequencies, so
 // that the meaning of a prediction cannot flip when the data changes.
-func positive(k kind, values []string) (yes, why string) {
+func pickPositiveClass(k columnKind, values []string) (yes, why string) {
 	if len(values) == 1 {
 		return values[0], "the only value"
 	}
@@ -321,9 +321,9 @@ func positive(k kind, values []string) (yes, why string) {
 		a, b = b, a
 	}
 	switch {
-	case negates(a, b):
+	case isNegationOf(a, b):
 		return b, "the other value is its negation"
-	case negates(b, a):
+	case isNegationOf(b, a):
 		return a, "the other value is its negation"
 	case oneOf(positives, a) != oneOf(positives, b):
 		if oneOf(positives, a) {
@@ -339,14 +339,14 @@ func positive(k kind, values []string) (yes, why string) {
 	return b, "last in alphabetical order"
 }
 
-// negates reports whether the first label equals the second with a negating prefix, such as "not".
-func negates(no, yes string) bool {
+// isNegationOf reports whether the first label equals the second with a negating prefix, such as "not".
+func isNegationOf(no, yes string) bool {
 	no, yes = strings.ToLower(strings.TrimSpace(no)), strings.ToLower(strings.TrimSpace(yes))
 	rest, ok := strings.CutSuffix(no, yes)
 	return ok && yes != "" && slices.Contains([]string{"not", "no", "non", "un", "in", "dis", "never", "without"}, strings.TrimRight(rest, " _-."))
 }
 
-func (c *chooser) classes(k kind, values []string, l *Labels) error {
+func (c *chooser) setClasses(k columnKind, values []string, l *Labels) error {
 	s := &c.s.Label
 	const most = 1000
 	switch {
@@ -367,12 +367,12 @@ func (c *chooser) classes(k kind, values []string, l *Labels) error {
 		return cmp.Compare(a, b)
 	})
 	s.Classes = values
-	c.choice.Label = fmt.Sprintf("one of %d classes (multiclass): %s", len(values), shown(values))
+	c.choice.Label = fmt.Sprintf("one of %d classes (multiclass): %s", len(values), formatClasses(values))
 	return nil
 }
 
-// shown formats the first six classes for a message.
-func shown(classes []string) string {
+// formatClasses formats the first six classes for a message.
+func formatClasses(classes []string) string {
 	out := strings.Join(classes[:min(len(classes), 6)], ", ")
 	if len(classes) > 6 {
 		out += ", …"
@@ -380,9 +380,9 @@ func shown(classes []string) string {
 	return out
 }
 
-// keep makes an inferred label consistent with the model's previous version. The positive class stays positive. Known
+// matchPreviousLabel makes an inferred label consistent with the model's previous version. The positive class stays positive. Known
 // classes keep their positions, and new classes are appended. A regression label stays a regression label.
-func (c *chooser) keep(former *tidemill.LabelSpec) {
+func (c *chooser) matchPreviousLabel(former *tidemill.LabelSpec) {
 	s := &c.s.Label
 	if former == nil || former.Column != s.Column || former.AtLeast != nil {
 		return
@@ -417,15 +417,15 @@ func (c *chooser) keep(former *tidemill.LabelSpec) {
 			return
 		}
 		s.Type, s.Classes, s.Positive, s.Negative = tidemill.Multiclass, all, nil, nil
-		c.choice.Label = fmt.Sprintf("one of %d classes (multiclass), in the order of the previous version: %s", len(all), shown(all))
+		c.choice.Label = fmt.Sprintf("one of %d classes (multiclass), in the order of the previous version: %s", len(all), formatClasses(all))
 	}
 }
 
-// Task completes s from the counts of the label's values, as Choose does. It returns a description of the inferred
+// InferTask completes s from the counts of the label's values, as InferSettings does. It returns a description of the inferred
 // task. The error wraps tidemill.ErrInvalid.
-func Task(s *tidemill.LabelSpec, f arrow.Field, l *Labels) (label string, notes []string, err error) {
+func InferTask(s *tidemill.LabelSpec, f arrow.Field, l *Labels) (label string, notes []string, err error) {
 	c := &chooser{s: &tidemill.Spec{Label: *s}, choice: &tidemill.Choice{}}
-	if err = c.label(f, l); err == nil {
+	if err = c.inferLabel(f, l); err == nil {
 		c.chooseOffset(l)
 	}
 	*s = c.s.Label
@@ -443,13 +443,13 @@ func Numbers(label *tidemill.LabelSpec, rec arrow.RecordBatch) []float64 {
 		}
 		return out
 	}
-	c := read(rec.Schema().Field(at[0]), []arrow.RecordBatch{rec})
+	c := readColumn(rec.Schema().Field(at[0]), []arrow.RecordBatch{rec})
 	for i, ok := range c.present {
 		out[i] = math.NaN()
 		if !ok {
 			continue
 		}
-		switch v := c.write(i); label.Type {
+		switch v := c.formatValue(i); label.Type {
 		case tidemill.Regression:
 			out[i] = c.numbers[i]
 		case tidemill.Multiclass:

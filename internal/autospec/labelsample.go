@@ -44,7 +44,7 @@ func (w *labelSample) add(rec arrow.RecordBatch, at int, y *column) {
 		if !ok {
 			continue
 		}
-		label := y.write(i)
+		label := y.formatValue(i)
 		before := w.last
 		w.last = label
 		if w.strata != nil && w.strata[label] == nil {
@@ -55,19 +55,19 @@ func (w *labelSample) add(rec arrow.RecordBatch, at int, y *column) {
 			}
 		}
 		if w.strata != nil {
-			if to := w.strata[label].place(w.random, perStratum, w.rows); to >= 0 {
+			if to := w.strata[label].nextSlot(w.random, perStratum, w.rows); to >= 0 {
 				w.put(to, rec, i, before)
 			}
 		}
-		if to := w.all.place(w.random, maxKept, w.rows); to >= 0 {
+		if to := w.all.nextSlot(w.random, maxKept, w.rows); to >= 0 {
 			w.put(to, rec, i, before)
 		}
 	}
 }
 
-// place returns the slot in which to keep the stratum's next row, or -1 if the row is not sampled. While the stratum is
+// nextSlot returns the slot in which to keep the stratum's next row, or -1 if the row is not sampled. While the stratum is
 // not full, it returns the unused slot that the caller passes as next.
-func (s *stratum) place(r *rand.Rand, most, next int) int {
+func (s *stratum) nextSlot(r *rand.Rand, most, next int) int {
 	s.seen++
 	if len(s.at) < most {
 		s.at = append(s.at, next)
@@ -88,9 +88,9 @@ func (w *labelSample) put(to int, rec arrow.RecordBatch, i int, before string) {
 	w.before[to] = before
 	for k := range int(rec.NumCols()) {
 		f := rec.Schema().Field(k)
-		w.columnFor(w.columns, f).keep(to, rec.Column(k), i)
+		w.columnFor(w.columns, f).copyValue(to, rec.Column(k), i)
 		if kindOf(f.Type) == number {
-			w.columnFor(w.prior, f).keep(to, rec.Column(k), i-1)
+			w.columnFor(w.prior, f).copyValue(to, rec.Column(k), i-1)
 		}
 	}
 }
@@ -109,19 +109,19 @@ func (w *labelSample) columnFor(all map[string]*column, f arrow.Field) *column {
 	return c
 }
 
-// keep copies element i of an array to the given row of the column. A negative i stores a missing value.
-func (c *column) keep(to int, a arrow.Array, i int) {
+// copyValue copies element i of an array to the given row of the column. A negative i stores a missing value.
+func (c *column) copyValue(to int, a arrow.Array, i int) {
 	if i < 0 {
 		c.set(to, 0, "", false)
 		return
 	}
-	x, s, present := c.at(a, i)
+	x, s, present := c.arrayValueAt(a, i)
 	c.set(to, x, s, present)
 }
 
-// chosen returns the slots of the rows for the leak check, and the number of original rows that each represents. It
+// leakCheckRows returns the slots of the rows for the leak check, and the number of original rows that each represents. It
 // prefers the stratified sample if the argument few is true, which means that the label has classes.
-func (w *labelSample) chosen(few bool) (at []int, weights []float64) {
+func (w *labelSample) leakCheckRows(few bool) (at []int, weights []float64) {
 	take := func(s *stratum) {
 		for _, i := range s.at {
 			at, weights = append(at, i), append(weights, float64(s.seen)/float64(len(s.at)))

@@ -23,8 +23,8 @@ const (
 	maxWordsTried = 2000
 )
 
-// leaks holds the state of the check for label leakage, which tests each column on a sample of labelled rows.
-type leaks struct {
+// leakCheck holds the state of the check for label leakage, which tests each column on a sample of labelled rows.
+type leakCheck struct {
 	w       *labelSample
 	at      []int
 	weights []float64
@@ -34,19 +34,19 @@ type leaks struct {
 	series  *column   // label of each row's predecessor if labels change slowly, as hourly temperatures do; otherwise nil
 }
 
-// leaks prepares the check for columns that leak the label. It returns nil if the sample has too few rows for it.
-func (all *Labels) leaks(task string) *leaks {
+// newLeakCheck prepares the check for columns that leak the label. It returns nil if the sample has too few rows for it.
+func (all *Labels) newLeakCheck(task string) *leakCheck {
 	w := all.kept
 	if w == nil || w.columns[all.column] == nil {
 		return nil
 	}
 	y := w.columns[all.column]
-	l := &leaks{w: w}
-	l.at, l.weights = w.chosen(task != tidemill.Regression)
+	l := &leakCheck{w: w}
+	l.at, l.weights = w.leakCheckRows(task != tidemill.Regression)
 	counts := map[string]int{}
 	for k := 0; k < len(l.at); k++ {
 		i := l.at[k]
-		v := y.write(i)
+		v := y.formatValue(i)
 		if _, none := all.words[v]; none {
 			l.at, l.weights = slices.Delete(l.at, k, k+1), slices.Delete(l.weights, k, k+1)
 			k--
@@ -78,7 +78,7 @@ func (all *Labels) leaks(task string) *leaks {
 
 // slowSeries returns prior, the labels of the preceding rows, if consecutive labels are close to each other. Otherwise
 // it returns nil.
-func (l *leaks) slowSeries(prior *column) *column {
+func (l *leakCheck) slowSeries(prior *column) *column {
 	var n, mean, square, step float64
 	for k, i := range l.at {
 		if i < prior.len() && prior.present[i] {
@@ -95,12 +95,12 @@ func (l *leaks) slowSeries(prior *column) *column {
 	return nil
 }
 
-// explains returns the share of the label that one column explains: the reduction in log loss or squared error relative
+// explainedByColumn returns the share of the label that one column explains: the reduction in log loss or squared error relative
 // to the constant baseline. Each row is predicted from the other rows of its group.
 //
 // Rows are grouped by whether the column has a value, by the value, by its range, and by whether it contains a certain
 // word. A time column is grouped only by whether it has a value, because rows from the same time tend to be alike.
-func (l *leaks) explains(f arrow.Field, time bool) float64 {
+func (l *leakCheck) explainedByColumn(f arrow.Field, time bool) float64 {
 	if l == nil {
 		return 0
 	}
@@ -108,7 +108,7 @@ func (l *leaks) explains(f arrow.Field, time bool) float64 {
 	if x == nil {
 		return 0
 	}
-	best := l.share(l.groups(func(int) string { return "" }, x))
+	best := l.explainedByGroups(l.rowGroups(func(int) string { return "" }, x))
 	if time {
 		return best
 	}
@@ -116,14 +116,14 @@ func (l *leaks) explains(f arrow.Field, time bool) float64 {
 		if x.kind != number {
 			return best
 		}
-		return max(best, l.steps(x, l.w.prior[f.Name]))
+		return max(best, l.changeCorrelation(x, l.w.prior[f.Name]))
 	}
 	switch x.kind {
 	case text:
-		best = max(best, l.share(l.groups(func(i int) string { return x.texts[i] }, x)), l.words(x))
+		best = max(best, l.explainedByGroups(l.rowGroups(func(i int) string { return x.texts[i] }, x)), l.explainedByWord(x))
 	default:
-		cut := l.edges(x)
-		best = max(best, l.share(l.groups(func(i int) string {
+		cut := l.bucketEdges(x)
+		best = max(best, l.explainedByGroups(l.rowGroups(func(i int) string {
 			b, _ := slices.BinarySearch(cut, x.numbers[i])
 			return string(rune('a' + b))
 		}, x)))
@@ -134,8 +134,8 @@ func (l *leaks) explains(f arrow.Field, time bool) float64 {
 	return best
 }
 
-// groups returns the group name of each row. All rows without a value form one group.
-func (l *leaks) groups(name func(i int) string, x *column) []string {
+// rowGroups returns the group name of each row. All rows without a value form one group.
+func (l *leakCheck) rowGroups(name func(i int) string, x *column) []string {
 	out := make([]string, len(l.at))
 	for k, i := range l.at {
 		out[k] = "\x00none"
@@ -146,9 +146,9 @@ func (l *leaks) groups(name func(i int) string, x *column) []string {
 	return out
 }
 
-// edges returns the inner bucket edges for a column: the quantiles of all rows, and the range of each class, because a
+// bucketEdges returns the inner bucket edges for a column: the quantiles of all rows, and the range of each class, because a
 // class may have few rows.
-func (l *leaks) edges(x *column) []float64 {
+func (l *leakCheck) bucketEdges(x *column) []float64 {
 	of := map[string][]float64{}
 	for k, i := range l.at {
 		if i < x.len() && x.present[i] && !math.IsInf(x.numbers[i], 0) {
@@ -173,8 +173,8 @@ func (l *leaks) edges(x *column) []float64 {
 	return slices.Compact(out)
 }
 
-// words returns the largest share of the label that a single word of a text column explains.
-func (l *leaks) words(x *column) float64 {
+// explainedByWord returns the largest share of the label that a single word of a text column explains.
+func (l *leakCheck) explainedByWord(x *column) float64 {
 	rows := map[string][]int{}
 	for k, i := range l.at {
 		if i >= x.len() || !x.present[i] {
@@ -196,12 +196,12 @@ func (l *leaks) words(x *column) float64 {
 		for _, k := range rows[w] {
 			groups[k] = w
 		}
-		best = max(best, l.share(groups))
+		best = max(best, l.explainedByGroups(groups))
 	}
 	return best
 }
 
-func (l *leaks) share(groups []string) float64 {
+func (l *leakCheck) explainedByGroups(groups []string) float64 {
 	if l.classes != nil {
 		return l.shareOfClasses(groups)
 	}
@@ -211,7 +211,7 @@ func (l *leaks) share(groups []string) float64 {
 // shareOfClasses returns the share of the log loss that the groups explain, or 0 if that is below leakShare. It also
 // returns 0 if the groups fail on the rows where the label changes. Such groups reveal only the row's time or the
 // previous label, and both are known at prediction time.
-func (l *leaks) shareOfClasses(groups []string) float64 {
+func (l *leakCheck) shareOfClasses(groups []string) float64 {
 	n := 0.0
 	total, in, both := map[string]float64{}, map[string]float64{}, map[[2]string]float64{}
 	for k, y := range l.classes {
@@ -245,7 +245,7 @@ func (l *leaks) shareOfClasses(groups []string) float64 {
 	return share
 }
 
-func (l *leaks) shareOfNumbers(groups []string) float64 {
+func (l *leakCheck) shareOfNumbers(groups []string) float64 {
 	n := float64(len(l.numbers))
 	var mean float64
 	for _, v := range l.numbers {
@@ -269,8 +269,8 @@ func (l *leaks) shareOfNumbers(groups []string) float64 {
 	return 1 - loss/base
 }
 
-// steps returns the squared correlation between the row-to-row changes of the label and those of a column.
-func (l *leaks) steps(x, before *column) float64 {
+// changeCorrelation returns the squared correlation between the row-to-row changes of the label and those of a column.
+func (l *leakCheck) changeCorrelation(x, before *column) float64 {
 	var n, xx, yy, xy float64
 	for k, i := range l.at {
 		if i >= before.len() || !x.present[i] || !before.present[i] || !l.series.present[i] {
@@ -287,7 +287,7 @@ func (l *leaks) steps(x, before *column) float64 {
 }
 
 // correlation returns the squared correlation between the label and a numeric column.
-func (l *leaks) correlation(x *column) float64 {
+func (l *leakCheck) correlation(x *column) float64 {
 	var n, mx, my, xx, yy, xy float64
 	for k, i := range l.at {
 		if i >= x.len() || !x.present[i] {

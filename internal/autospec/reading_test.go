@@ -103,7 +103,7 @@ func TestPositiveClassStays(t *testing.T) {
 		tt.former.Column = "y"
 		labels.Former = &tt.former
 		s := &tidemill.Spec{Model: "m", Stream: tidemill.StreamSpec{Topic: "t"}, Label: tidemill.LabelSpec{Column: "y"}}
-		if err := autospec.Choose(s, schema, sample, labels); err != nil {
+		if err := autospec.InferSettings(s, schema, sample, labels); err != nil {
 			t.Fatal(err)
 		}
 		if l := s.Label; l.Type != tt.want.Type || !slices.Equal(l.Positive, tt.want.Positive) || !slices.Equal(l.Negative, tt.want.Negative) || !slices.Equal(l.Classes, tt.want.Classes) {

@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// MayForecast reports whether series are looked for in the rows of a job whose features Choose has inferred.
+// MayForecast reports whether series are looked for in the rows of a job whose features InferSettings has inferred.
 func MayForecast(s *tidemill.Spec) bool {
 	return edition.Series.In(s.Rules) && !s.Series.Off && s.Label.Type == tidemill.Regression && s.Architecture.Kind == tidemill.Auto
 }
@@ -48,7 +48,7 @@ func NewSeriesSample(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordB
 
 	clock, computed := feature.NewClock(s, schema), feature.NewRows(s, schema)
 	for _, batch := range log {
-		rows, err := computed.Of(batch)
+		rows, err := computed.FilterAndCompute(batch)
 		if err != nil {
 			return nil, err
 		}
@@ -67,15 +67,15 @@ func NewSeriesSample(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordB
 // keyCandidates returns the columns that a SeriesSample keeps.
 func keyCandidates(s *tidemill.Spec, schema *arrow.Schema) (names []string) {
 	if s.Series.By != nil {
-		return slices.DeleteFunc(slices.Clone(s.Series.By), func(name string) bool { return !feature.Extend(s, schema).HasField(name) })
+		return slices.DeleteFunc(slices.Clone(s.Series.By), func(name string) bool { return !feature.ExtendSchema(s, schema).HasField(name) })
 	}
 	others := append(windowed.LabelSources(s), s.Time.Column, s.Weight)
 	for _, u := range s.Choice.Columns {
 		fields, ok := schema.FieldsByName(u.Name)
-		if !ok || Ignored(u) || HoldsTimes(u) || u.As == tidemill.AsDate || computed(s, u.Name) || slices.Contains(others, u.Name) {
+		if !ok || Ignored(u) || HoldsTimes(u) || u.As == tidemill.AsDate || isComputedColumn(s, u.Name) || slices.Contains(others, u.Name) {
 			continue
 		}
-		if t := fields[0].Type; feature.Text(t) || feature.Whole(t) || t.ID() == arrow.BOOL {
+		if t := fields[0].Type; feature.IsText(t) || feature.IsIntegral(t) || t.ID() == arrow.BOOL {
 			names = append(names, u.Name)
 		}
 	}
@@ -111,8 +111,8 @@ func (x *SeriesSample) Short() bool {
 	return len(slices.Compact(slices.Sorted(slices.Values(x.table.Times)))) < series.EnoughTimes
 }
 
-// Grouped reports whether the rows go back to their first times, as those of a table that lists one series after another.
-func (x *SeriesSample) Grouped() bool {
+// IsGroupedBySeries reports whether the rows go back to their first times, as those of a table that lists one series after another.
+func (x *SeriesSample) IsGroupedBySeries() bool {
 	times := x.table.Times
 	for i := 1; i < len(times); i++ {
 		if times[i] <= times[0] && times[i] < times[i-1] {
@@ -144,31 +144,31 @@ func (x *SeriesSample) Find() (found tidemill.SeriesSpec, note string, err error
 		key.By = found.By
 	}
 	switch {
-	case stated && !ok && len(x.table.Columns) >= len(found.By) && !x.single(found.Step):
+	case stated && !ok && len(x.table.Columns) >= len(found.By) && !x.isSingleSeries(found.Step):
 		return found, "", tidemill.Invalid("the topic has several rows per step of %s in one series", "name all columns that identify a series in series.by, or write a shorter series.step", found.Step)
 	case !stated && !ok:
 		return tidemill.SeriesSpec{}, "", nil
 	case !stated && !key.Regular:
 		return tidemill.SeriesSpec{}, fmt.Sprintf("the rows look like %s series%s, but many steps have no row. If a missing row means 0, add those rows to get a forecast",
-			adjective(found.Step), byText(key.By)), nil
+			frequencyWord(found.Step), byText(key.By)), nil
 	}
 	found.By = key.By
-	what := fmt.Sprintf("%s %s series", numtext.Count(int64(key.Series)), adjective(found.Step))
+	what := fmt.Sprintf("%s %s series", numtext.Count(int64(key.Series)), frequencyWord(found.Step))
 	if key.Series <= 1 {
-		what = "one " + adjective(found.Step) + " series"
+		what = "one " + frequencyWord(found.Step) + " series"
 	}
 	return found, fmt.Sprintf("the rows are %s%s. The model forecasts up to %s after the newest label", what, byText(key.By), tidemill.Span{Time: x.s.Label.Delay.Time}), nil
 }
 
-// single reports whether the sample has one row per step without any key.
-func (x *SeriesSample) single(step tidemill.Span) bool {
+// isSingleSeries reports whether the sample has one row per step without any key.
+func (x *SeriesSample) isSingleSeries(step tidemill.Span) bool {
 	whole := series.Table{Times: x.table.Times, Clock: x.table.Clock}
 	_, ok := whole.CheckKey(step)
 	return ok
 }
 
-// Constant returns the columns that have one value in the sample, and other values in the sample named later.
-func (x *SeriesSample) Constant(later *SeriesSample) (names []string) {
+// ConstantColumns returns the columns that have one value in the sample, and other values in the sample named later.
+func (x *SeriesSample) ConstantColumns(later *SeriesSample) (names []string) {
 	for k, c := range x.table.Columns {
 		differs := func(id uint64) bool { return id != c.Values[0] }
 		if len(c.Values) > 0 && !slices.ContainsFunc(c.Values, differs) && slices.ContainsFunc(later.table.Columns[k].Values, differs) {
@@ -178,22 +178,22 @@ func (x *SeriesSample) Constant(later *SeriesSample) (names []string) {
 	return names
 }
 
-// UseSeries makes inputs of the key and the time of the job's series, if Choose has left them out. In a small sample,
+// UseSeries makes inputs of the key and the time of the job's series, if InferSettings has left them out. In a small sample,
 // the ids of many series look like row numbers, and weekly times look as if they never changed.
 func UseSeries(s *tidemill.Spec) {
 	for i := range s.Choice.Columns {
 		u := &s.Choice.Columns[i]
 		switch {
-		case u.As == tidemill.AsNumber && slices.Contains(s.Series.By, u.Name) && valid(u.Name+"="):
+		case u.As == tidemill.AsNumber && slices.Contains(s.Series.By, u.Name) && isValidFeatureName(u.Name+"="):
 			u.As, u.Why = tidemill.AsBoth, "it identifies a series"
 			s.Features = append(s.Features, tidemill.FeatureSpec{Name: u.Name + "=", Column: u.Name, Hash: &tidemill.HashSpec{}})
-		case !s.Series.On() || u.As != tidemill.AsLeftOut || Ignored(*u) || !valid(u.Name+".weekday"):
+		case !s.Series.On() || u.As != tidemill.AsLeftOut || Ignored(*u) || !isValidFeatureName(u.Name+".weekday"):
 		case slices.Contains(s.Series.By, u.Name):
 			u.As, u.Why = tidemill.AsCategory, "it identifies a series"
 			s.Features = append(s.Features, tidemill.FeatureSpec{Column: u.Name, Hash: &tidemill.HashSpec{}})
 		case u.Name == s.Time.Column:
 			parts := calendarParts(s.Series.Step)
-			u.As, u.Why = tidemill.AsTime, "times: uses the "+listed(parts)+partsOnly
+			u.As, u.Why = tidemill.AsTime, "times: uses the "+joinWithAnd(parts)+partsOnly
 			for _, part := range parts {
 				s.Features = append(s.Features, tidemill.FeatureSpec{Name: u.Name + "." + part, Column: u.Name, Part: part})
 			}
@@ -220,11 +220,11 @@ func byText(by []string) string {
 	if len(by) == 0 {
 		return ""
 	}
-	return ", by " + listed(by)
+	return ", by " + joinWithAnd(by)
 }
 
-// adjective returns a word such as "daily" for a step.
-func adjective(step tidemill.Span) string {
+// frequencyWord returns a word such as "daily" for a step.
+func frequencyWord(step tidemill.Span) string {
 	words := map[string]string{"1h": "hourly", "1d": "daily", "7d": "weekly", "1 month": "monthly", "3 months": "quarterly", "12 months": "yearly"}
 	if word, ok := words[step.String()]; ok {
 		return word

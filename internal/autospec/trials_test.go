@@ -36,7 +36,7 @@ func readings(t *testing.T, delay tidemill.Delay, level func(r *rand.Rand, row, 
 	}
 	log := []arrow.RecordBatch{b.NewRecordBatch()}
 	s := &tidemill.Spec{Model: "m", Stream: tidemill.StreamSpec{Topic: "t"}, Label: tidemill.LabelSpec{Column: "y", Delay: delay}}
-	if err := autospec.Choose(s, sensors, autospec.Sample{log}, nil); err != nil {
+	if err := autospec.InferSettings(s, sensors, autospec.Sample{log}, nil); err != nil {
 		t.Fatal(err)
 	}
 	return s, log
@@ -71,7 +71,7 @@ func TestEarlierLabelsAreChosenWhereTheyHelp(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "a level for each sensor" && name != "one level, a delay in time" && name != "labels that are never served" {
-				testrun.Slow(t, "a further variant")
+				testrun.SkipUnlessSlow(t, "a further variant")
 			}
 			s, log := readings(t, c.delay, c.level)
 			if c.delay.Time > 0 {

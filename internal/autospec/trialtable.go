@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// table holds parameter rows by id. Each row has its weights, followed by their optimizer state.
-type table struct {
+// paramTable holds parameter rows by id. Each row has its weights, followed by their optimizer state.
+type paramTable struct {
 	rule  optim.Rule
 	dim   int
 	width int
@@ -32,12 +32,14 @@ type slot struct {
 // chunkRows is the number of rows that a table allocates at a time.
 const chunkRows = 1024
 
-// home returns the slot at which the search for an id begins.
-func (t *table) home(id uint64) int { return int(id*0x9e3779b97f4a7c15>>32) & (len(t.slots) - 1) }
+// homeSlot returns the slot at which the search for an id begins.
+func (t *paramTable) homeSlot(id uint64) int {
+	return int(id*0x9e3779b97f4a7c15>>32) & (len(t.slots) - 1)
+}
 
 // find returns the slot that holds an id, or the free slot where it belongs.
-func (t *table) find(id uint64) *slot {
-	for at := t.home(id); ; at = (at + 1) & (len(t.slots) - 1) {
+func (t *paramTable) find(id uint64) *slot {
+	for at := t.homeSlot(id); ; at = (at + 1) & (len(t.slots) - 1) {
 		if s := &t.slots[at]; s.row == 0 || s.id == id {
 			return s
 		}
@@ -45,7 +47,7 @@ func (t *table) find(id uint64) *slot {
 }
 
 // reserve enlarges the index for n more rows. At most half of the slots are used.
-func (t *table) reserve(n int) {
+func (t *paramTable) reserve(n int) {
 	if 2*(t.used+n) < len(t.slots) {
 		return
 	}
@@ -58,8 +60,8 @@ func (t *table) reserve(n int) {
 	}
 }
 
-// row returns the row of an id, which it inserts if necessary. The index must have a free slot.
-func (t *table) row(id uint64) []float32 {
+// findOrInsert returns the row of an id, which it inserts if necessary. The index must have a free slot.
+func (t *paramTable) findOrInsert(id uint64) []float32 {
 	s := t.find(id)
 	fresh := s.row == 0
 	if fresh {
@@ -77,30 +79,30 @@ func (t *table) row(id uint64) []float32 {
 }
 
 // gather writes the weights of ids to dst, and remembers their rows for apply. A new id starts with weights of 0.
-func (t *table) gather(dst []float32, ids []uint64) []float32 {
+func (t *paramTable) gather(dst []float32, ids []uint64) []float32 {
 	t.reserve(len(ids))
 	dst, t.found = engine.Sized(dst, len(ids)*t.dim), engine.Sized(t.found, len(ids))
 	var next [64]unsafe.Pointer
 	for from := 0; from < len(ids); from += len(next) { // prefetch a block's slots, and then its rows
 		some := ids[from:min(len(ids), from+len(next))]
 		for k, id := range some {
-			next[k] = unsafe.Pointer(&t.slots[t.home(id)])
+			next[k] = unsafe.Pointer(&t.slots[t.homeSlot(id)])
 		}
 		kernel.Prefetch(next[:len(some)], 1)
 		for k, id := range some {
-			row := t.row(id)
+			row := t.findOrInsert(id)
 			t.found[from+k], next[k] = &row[0], unsafe.Pointer(&row[0])
 		}
 		kernel.Prefetch(next[:len(some)], 1)
 		for k, row := range t.found[from : from+len(some)] {
-			copy(dst[(from+k)*t.dim:], kernel.From(row, t.dim))
+			copy(dst[(from+k)*t.dim:], kernel.SliceAt(row, t.dim))
 		}
 	}
 	return dst
 }
 
 // apply updates the rows of the last gather with their gradients.
-func (t *table) apply(grads []float32) {
+func (t *paramTable) apply(grads []float32) {
 	t.grads = engine.Sized(t.grads, len(t.found))
 	for i := range t.found {
 		t.grads[i] = &grads[i*t.dim]
@@ -109,6 +111,6 @@ func (t *table) apply(grads []float32) {
 }
 
 // clone returns a copy of the table's rows.
-func (t *table) clone() table {
-	return table{rule: t.rule, dim: t.dim, width: t.width, used: t.used, slots: slices.Clone(t.slots), chunks: cloneAll(t.chunks)}
+func (t *paramTable) clone() paramTable {
+	return paramTable{rule: t.rule, dim: t.dim, width: t.width, used: t.used, slots: slices.Clone(t.slots), chunks: cloneAll(t.chunks)}
 }

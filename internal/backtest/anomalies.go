@@ -26,64 +26,64 @@ const (
 	topRows = 10
 )
 
-// Scored holds the outputs for one row. It is zero for a row that the job skips.
-type Scored struct {
+// AnomalyScore holds the outputs for one row. It is zero for a row that the job skips.
+type AnomalyScore struct {
 	Valid, Alert bool
 	Score        float32
 	Tail         float64
 	Why          string
 }
 
-// Unusual is one of the rows with the highest scores.
-type Unusual struct {
+// UnusualRow is one of the rows with the highest scores.
+type UnusualRow struct {
 	Row   int64   `json:"row"` // rows are numbered from 1
 	Score float32 `json:"prediction"`
 	Tail  float64 `json:"tail"`
 	Why   string  `json:"why"` // the main reasons, as a sentence
 }
 
-// A Scanner scores the rows of a history in their order.
-type Scanner struct {
+// A AnomalyScanner scores the rows of a history in their order.
+type AnomalyScanner struct {
 	// Alerts and Top describe the rows so far. Top has the highest score first.
-	Alerts progress.Alerts
-	Top    []Unusual
+	Alerts progress.AlertSummary
+	Top    []UnusualRow
 
 	learner *learner
 	windows *windowed.Plan
 	pages   *windowed.Pages
-	each    func(rows arrow.RecordBatch, scores []Scored) error
+	each    func(rows arrow.RecordBatch, scores []AnomalyScore) error
 	reasons map[anomaly.Cause]int64
-	added   int64      // number of rows that were added
-	waiting []*scanned // the first batches, until their early rows are scored
+	added   int64           // number of rows that were added
+	waiting []*scannedBatch // the first batches, until their early rows are scored
 
 	why []byte
 }
 
-// scanned is one batch of a history.
-type scanned struct {
+// scannedBatch is one batch of a history.
+type scannedBatch struct {
 	rows, usable arrow.RecordBatch // usable has the rows that the job counts, with their windowed aggregates
 	first        int64             // number of rows before the batch
 	places       []int             // the index in rows of each usable row
 	early        int               // number of leading usable rows that are scored later
-	scores       []Scored
+	scores       []AnomalyScore
 }
 
-// NewScanner returns a Scanner for rows of the given schema. If each is not nil, it receives every batch with its scores, in
+// NewScanner returns a AnomalyScanner for rows of the given schema. If each is not nil, it receives every batch with its scores, in
 // order. The caller calls Finish after the last rows, and Close in any case.
-func NewScanner(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, each func(arrow.RecordBatch, []Scored) error) (_ *Scanner, err error) {
-	c := &Scanner{Alerts: progress.Alerts{Budget: s.Anomalies.Alerts}, each: each, reasons: map[anomaly.Cause]int64{}}
+func NewScanner(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, each func(arrow.RecordBatch, []AnomalyScore) error) (_ *AnomalyScanner, err error) {
+	c := &AnomalyScanner{Alerts: progress.AlertSummary{Budget: s.Anomalies.Alerts}, each: each, reasons: map[anomaly.Cause]int64{}}
 	if _, c.windows, err = model.Plans(s, schema); err != nil {
 		return nil, err
 	}
 	if c.windows != nil {
-		schema, c.pages = c.windows.Schema(), c.windows.Pages()
+		schema, c.pages = c.windows.Schema(), c.windows.NewPages()
 	}
 	c.learner, err = newLearner(ctx, s, schema, nil)
 	return c, err
 }
 
-// Close frees the Scanner.
-func (c *Scanner) Close() {
+// Close frees the AnomalyScanner.
+func (c *AnomalyScanner) Close() {
 	for _, b := range c.waiting {
 		b.rows.Release()
 		b.usable.Release()
@@ -92,7 +92,7 @@ func (c *Scanner) Close() {
 }
 
 // Add scores and counts the next rows. The caller still owns them.
-func (c *Scanner) Add(ctx context.Context, rows arrow.RecordBatch) error {
+func (c *AnomalyScanner) Add(ctx context.Context, rows arrow.RecordBatch) error {
 	b, err := c.prepare(rows)
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func (c *Scanner) Add(ctx context.Context, rows arrow.RecordBatch) error {
 		if _, err := w.Train(ctx, int64(to-from), false); err != nil {
 			return err
 		}
-		if err := c.record(b, w.Stepper().(*anomaly.Stepper), from, to, b.early); err != nil {
+		if err := c.storeScores(b, w.Stepper().(*anomaly.Stepper), from, to, b.early); err != nil {
 			return err
 		}
 	}
@@ -119,9 +119,9 @@ func (c *Scanner) Add(ctx context.Context, rows arrow.RecordBatch) error {
 }
 
 // prepare computes the windowed aggregates of rows, and finds those that the job counts.
-func (c *Scanner) prepare(rows arrow.RecordBatch) (*scanned, error) {
+func (c *AnomalyScanner) prepare(rows arrow.RecordBatch) (*scannedBatch, error) {
 	n := int(rows.NumRows())
-	b := &scanned{rows: rows, usable: rows, first: c.added, places: make([]int, n), scores: make([]Scored, n)}
+	b := &scannedBatch{rows: rows, usable: rows, first: c.added, places: make([]int, n), scores: make([]AnomalyScore, n)}
 	c.added += int64(n)
 	for i := range b.places {
 		b.places[i] = i
@@ -135,7 +135,7 @@ func (c *Scanner) prepare(rows arrow.RecordBatch) (*scanned, error) {
 			b.places[row.Row] = -1
 		}
 		b.places = slices.DeleteFunc(b.places, func(i int) bool { return i < 0 })
-		replace(feature.Drop(b.usable, bad))
+		replace(feature.DropRows(b.usable, bad))
 	}
 	rows.Retain()
 	if c.windows != nil {
@@ -147,15 +147,15 @@ func (c *Scanner) prepare(rows arrow.RecordBatch) (*scanned, error) {
 			return nil, err
 		}
 		replace(with)
-		c.pages.ExpireBefore(c.windows.Longest())
+		c.pages.ExpireBefore(c.windows.MaxLookback())
 	}
 	drop(c.learner.model.Plan.Check(b.usable, true))
 	rows.Retain()
 	return b, nil
 }
 
-// record stores the outputs for the usable rows [from, to) of b, which step has just scored. It skips the rows before skip.
-func (c *Scanner) record(b *scanned, step *anomaly.Stepper, from, to, skip int) error {
+// storeScores stores the outputs for the usable rows [from, to) of b, which step has just scored. It skips the rows before skip.
+func (c *AnomalyScanner) storeScores(b *scannedBatch, step *anomaly.Stepper, from, to, skip int) error {
 	part := b.usable.NewSlice(int64(from), int64(to))
 	defer part.Release()
 	e, err := step.Explain(c.learner.model.Plan, part)
@@ -165,7 +165,7 @@ func (c *Scanner) record(b *scanned, step *anomaly.Stepper, from, to, skip int) 
 	defer e.Release()
 	for i := max(skip-from, 0); i < to-from; i++ {
 		place, score := b.places[from+i], step.Scores()[i]
-		s := Scored{Valid: true, Score: score, Tail: step.Tail(score)}
+		s := AnomalyScore{Valid: true, Score: score, Tail: step.Tail(score)}
 		s.Alert = anomaly.IsAlert(&c.learner.job, s.Tail)
 		c.Alerts.Rows++
 		if s.Alert {
@@ -178,8 +178,8 @@ func (c *Scanner) record(b *scanned, step *anomaly.Stepper, from, to, skip int) 
 			s.Why = string(c.why)
 		}
 		if top {
-			c.Top = append(c.Top, Unusual{b.first + int64(place) + 1, score, s.Tail, anomaly.Words(c.why, e.Key(i))})
-			slices.SortStableFunc(c.Top, func(a, b Unusual) int { return cmp.Compare(b.Score, a.Score) })
+			c.Top = append(c.Top, UnusualRow{b.first + int64(place) + 1, score, s.Tail, anomaly.DescribeReasons(c.why, e.Key(i))})
+			slices.SortStableFunc(c.Top, func(a, b UnusualRow) int { return cmp.Compare(b.Score, a.Score) })
 			c.Top = c.Top[:min(len(c.Top), topRows)]
 		}
 		b.scores[place] = s
@@ -188,7 +188,7 @@ func (c *Scanner) record(b *scanned, step *anomaly.Stepper, from, to, skip int) 
 }
 
 // flush scores the early rows, and passes the waiting batches on.
-func (c *Scanner) flush() error {
+func (c *AnomalyScanner) flush() error {
 	defer c.Close()
 	for _, b := range c.waiting {
 		if b.early > 0 {
@@ -206,7 +206,7 @@ func (c *Scanner) flush() error {
 	return nil
 }
 
-func (c *Scanner) scoreEarly(b *scanned) error {
+func (c *AnomalyScanner) scoreEarly(b *scannedBatch) error {
 	early := b.usable.NewSlice(0, int64(b.early))
 	defer early.Release()
 	marked := predict.WithCounted(early, slices.Repeat([]bool{true}, b.early))
@@ -218,15 +218,15 @@ func (c *Scanner) scoreEarly(b *scanned) error {
 	if _, err := live.Predict(nil, marked); err != nil {
 		return err
 	}
-	step, err := live.Detector(marked)
+	step, err := live.AnomalyStepper(marked)
 	if err != nil {
 		return err
 	}
-	return c.record(b, step, 0, b.early, 0)
+	return c.storeScores(b, step, 0, b.early, 0)
 }
 
 // Finish passes the last batches on, and completes c.Alerts.
-func (c *Scanner) Finish() error {
+func (c *AnomalyScanner) Finish() error {
 	err := c.flush()
 	c.Alerts.Reasons = progress.Commonest(c.reasons)
 	return err

@@ -38,12 +38,12 @@ type Config struct {
 	Progress func(done, all int64)
 }
 
-// replay holds the state of one backtest.
-type replay struct {
+// backtestRun holds the state of one backtest.
+type backtestRun struct {
 	cfg     Config
-	history *history
-	join    *Join    // label join of the contenders; nil if none has one
-	labels  *history // the rows of the label topic, for a label join
+	history *pastRows
+	join    *Join     // label join of the contenders; nil if none has one
+	labels  *pastRows // the rows of the label topic, for a label join
 	schema  *arrow.Schema
 	delay   tidemill.Delay
 	// A row is scored if its rank, its position in time order, is in [from, until). When the first such row is
@@ -57,14 +57,14 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 	if cfg.Progress == nil {
 		cfg.Progress = func(int64, int64) {}
 	}
-	r := &replay{cfg: cfg}
+	r := &backtestRun{cfg: cfg}
 	defer r.close()
-	for _, step := range []func(context.Context) error{r.findJoin, r.findDelay, r.read, r.findBounds} {
+	for _, step := range []func(context.Context) error{r.findJoin, r.findDelay, r.loadSortedRows, r.findBounds} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
 	}
-	period, err := r.period()
+	period, err := r.reportPeriod()
 	if err != nil {
 		return nil, err
 	}
@@ -73,11 +73,11 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 		return nil, err
 	}
 	defer store.Close()
-	entries, err := r.prepare(ctx, store)
+	entries, err := r.prepareContenders(ctx, store)
 	if err != nil {
 		return nil, err
 	}
-	var players []*player
+	var players []*contenderRun
 	for i := range entries {
 		p, err := newPlayer(ctx, r, &entries[i], store)
 		if err != nil {
@@ -90,27 +90,27 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 	if board.baselines.series, err = newSeriesBaselines(r, players); err != nil {
 		return nil, err
 	}
-	if err := r.play(ctx, players, board); err != nil {
+	if err := r.runContenders(ctx, players, board); err != nil {
 		return nil, err
 	}
 	return r.result(players, board)
 }
 
-func (r *replay) close() {
-	for _, h := range []*history{r.history, r.labels} {
+func (r *backtestRun) close() {
+	for _, h := range []*pastRows{r.history, r.labels} {
 		if h != nil {
 			h.close()
 		}
 	}
 }
 
-func (r *replay) note(format string, args ...any) {
+func (r *backtestRun) note(format string, args ...any) {
 	r.notes = append(r.notes, fmt.Sprintf(format, args...))
 }
 
 // findJoin sets r.join if a compared job gets its labels by a join with another topic. All compared jobs and model
 // files then get the joined label column.
-func (r *replay) findJoin(context.Context) error {
+func (r *backtestRun) findJoin(context.Context) error {
 	var owner string
 	for _, c := range r.cfg.Contenders {
 		switch {
@@ -126,7 +126,7 @@ func (r *replay) findJoin(context.Context) error {
 
 // findDelay determines how late labels arrive. All contenders get the same delay, because it is a property of the
 // stream.
-func (r *replay) findDelay(context.Context) error {
+func (r *backtestRun) findDelay(context.Context) error {
 	if r.cfg.Delay != nil {
 		r.delay = *r.cfg.Delay
 		return nil
@@ -147,8 +147,8 @@ func (r *replay) findDelay(context.Context) error {
 	return nil
 }
 
-// clock returns a partial spec that defines the event-time column.
-func (r *replay) clock() (s tidemill.Spec) {
+// eventTimeSpec returns a partial spec that defines the event-time column.
+func (r *backtestRun) eventTimeSpec() (s tidemill.Spec) {
 	for _, c := range slices.Backward(r.cfg.Contenders) {
 		if d := c.draft; d != nil && (d.Time.Column != "" || s.Time.Column == "") {
 			s = tidemill.Spec{Stream: d.Stream, Time: d.Time, Columns: d.Columns}
@@ -161,22 +161,22 @@ func (r *replay) clock() (s tidemill.Spec) {
 	return s
 }
 
-// read loads the rows and sorts them by time. It does the same for the label topic of a join.
-func (r *replay) read(ctx context.Context) (err error) {
+// loadSortedRows loads the rows and sorts them by time. It does the same for the label topic of a join.
+func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 	cfg := &r.cfg
 	needed := r.delay.Time > 0 || cfg.Period.Time > 0 || cfg.From.isTime() || cfg.Until.isTime()
 	progress := func(rows int64) { cfg.Progress(rows, 0) }
-	if r.history, err = readHistory(ctx, cfg.Rows, r.clock(), needed, progress); err != nil {
+	if r.history, err = readHistory(ctx, cfg.Rows, r.eventTimeSpec(), needed, progress); err != nil {
 		return err
 	}
 	h := r.history
 	switch r.schema = h.schema; {
 	case h.rows == 0:
 		return tidemill.Invalid("%s has no rows", "name a file or topic with labelled rows", cfg.Rows.Name)
-	case h.column() == "" && r.delay.Time > 0:
+	case h.timeColumn() == "" && r.delay.Time > 0:
 		return h.noTime(fmt.Sprintf("labels arrive %s late", r.delay), "give --delay in rows, such as 50 rows")
 	case h.undated > 0:
-		r.note("%d rows have no readable time in column %q; each is replayed after the row that was written before it", h.undated, h.column())
+		r.note("%d rows have no readable time in column %q; each is replayed after the row that was written before it", h.undated, h.timeColumn())
 	}
 	if r.join == nil {
 		return nil
@@ -195,7 +195,7 @@ func (r *replay) read(ctx context.Context) (err error) {
 }
 
 // findBounds determines which rows are scored, and how many rows have a known label when scoring begins (the backlog).
-func (r *replay) findBounds(ctx context.Context) (err error) {
+func (r *backtestRun) findBounds(ctx context.Context) (err error) {
 	h := r.history
 	r.until = h.rows
 	if r.cfg.Until != (Position{}) {
@@ -221,11 +221,11 @@ func (r *replay) findBounds(ctx context.Context) (err error) {
 	}
 	r.backlog = max(0, r.from-r.delay.Rows)
 	if r.delay.Time > 0 {
-		t, err := h.timeOf(r.from)
+		t, err := h.timeAtRank(r.from)
 		if err != nil {
 			return err
 		}
-		r.backlog, err = h.before(t - r.delay.Time.Milliseconds() + 1)
+		r.backlog, err = h.countOlderThan(t - r.delay.Time.Milliseconds() + 1)
 		r.backlog = min(r.backlog, r.from)
 		return err
 	}
@@ -235,15 +235,15 @@ func (r *replay) findBounds(ctx context.Context) (err error) {
 // leaveOutUnsettled ends the replay before the rows whose interval for joining a label extends past the end of the
 // data. A label may still arrive for those rows, so scoring them as negative would favour a model that predicts too few
 // positives.
-func (r *replay) leaveOutUnsettled() error {
+func (r *backtestRun) leaveOutUnsettled() error {
 	if r.join == nil {
 		return nil
 	}
-	lastRow, err := r.history.timeOf(r.history.rows - 1)
+	lastRow, err := r.history.timeAtRank(r.history.rows - 1)
 	if err != nil {
 		return err
 	}
-	lastLabel, err := r.labels.timeOf(r.labels.rows - 1)
+	lastLabel, err := r.labels.timeAtRank(r.labels.rows - 1)
 	if err != nil {
 		return err
 	}
@@ -251,7 +251,7 @@ func (r *replay) leaveOutUnsettled() error {
 		return err
 	}
 	within := tidemill.Delay{Time: r.join.within}
-	settled, err := r.history.before(max(lastRow, lastLabel) - within.Time.Milliseconds() + 1)
+	settled, err := r.history.countOlderThan(max(lastRow, lastLabel) - within.Time.Milliseconds() + 1)
 	switch {
 	case err != nil || settled >= r.until:
 		return err
@@ -263,8 +263,8 @@ func (r *replay) leaveOutUnsettled() error {
 	return nil
 }
 
-// scan calls f with the first n rows of the history, with their labels and times. f returns io.EOF to stop early.
-func (r *replay) scan(ctx context.Context, n int64, f func(arrow.RecordBatch, []int64) error) (err error) {
+// scanFirstRows calls f with the first n rows of the history, with their labels and times. f returns io.EOF to stop early.
+func (r *backtestRun) scanFirstRows(ctx context.Context, n int64, f func(arrow.RecordBatch, []int64) error) (err error) {
 	var labels *joiner
 	if r.join != nil {
 		labels, err = newJoiner(r.join, r.history, r.labels)
@@ -297,14 +297,14 @@ type chunk struct {
 
 func (c *chunk) end() int64 { return c.first + int64(len(c.times)) }
 
-// play passes the history chunk by chunk to the players, one for each compared job or model file. The players run
+// runContenders passes the history chunk by chunk to the players, one for each compared job or model file. The players run
 // concurrently, and their losses are added to the given scores.
-func (r *replay) play(ctx context.Context, players []*player, board *scores) error {
+func (r *backtestRun) runContenders(ctx context.Context, players []*contenderRun, board *scoreboard) error {
 	var (
 		c       chunk
 		waiting []int64 // the times of the rows whose labels have not arrived
 	)
-	return r.scan(ctx, r.until, func(rec arrow.RecordBatch, times []int64) error {
+	return r.scanFirstRows(ctx, r.until, func(rec arrow.RecordBatch, times []int64) error {
 		c = chunk{rows: rec, first: c.end(), times: times, known: c.known[:0]}
 		for i, t := range times {
 			rank := c.first + int64(i)
@@ -322,7 +322,7 @@ func (r *replay) play(ctx context.Context, players []*player, board *scores) err
 		var g errgroup.Group
 		for _, p := range players {
 			g.Go(func() error {
-				if err := p.play(ctx, &c); err != nil {
+				if err := p.runChunk(ctx, &c); err != nil {
 					return fmt.Errorf("%s: %w", p.name, err)
 				}
 				return nil
@@ -332,7 +332,7 @@ func (r *replay) play(ctx context.Context, players []*player, board *scores) err
 			return err
 		}
 		r.cfg.Progress(c.end(), r.until)
-		return board.add(&c)
+		return board.addChunk(&c)
 	})
 }
 
@@ -348,23 +348,23 @@ const (
 	defaultMaxPeriods, mostPeriods = 24, 10_000
 )
 
-// period returns the length of the periods by which losses are reported.
-func (r *replay) period() (tidemill.Delay, error) {
+// reportPeriod returns the length of the periods by which losses are reported.
+func (r *backtestRun) reportPeriod() (tidemill.Delay, error) {
 	h, p, n := r.history, r.cfg.Period, r.until-r.from
-	if h.column() == "" && p.Time > 0 {
+	if h.timeColumn() == "" && p.Time > 0 {
 		return p, h.noTime(fmt.Sprintf("--period %s is a time", p), "give a count such as 5000 rows")
 	}
 	if !p.IsZero() {
 		return p, nil
 	}
-	if h.column() == "" {
+	if h.timeColumn() == "" {
 		return tidemill.Delay{Rows: (n + 9) / 10}, nil
 	}
-	first, err := h.timeOf(r.from + n/100) // skip 1 % at each end, so that a few wrong times do not stretch the periods
+	first, err := h.timeAtRank(r.from + n/100) // skip 1 % at each end, so that a few wrong times do not stretch the periods
 	if err != nil {
 		return p, err
 	}
-	last, err := h.timeOf(r.until - 1 - n/100)
+	last, err := h.timeAtRank(r.until - 1 - n/100)
 	for _, p.Time = range periods {
 		if (last-first)/p.Time.Milliseconds() < defaultMaxPeriods-1 {
 			break

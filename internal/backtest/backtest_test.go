@@ -100,7 +100,7 @@ func config(t *testing.T, rows *Source, from, delay string, jobs ...string) (cfg
 		cfg.Delay = &d
 	}
 	for i, text := range jobs {
-		c, err := Job(fmt.Sprint("job", i), "job", []byte(text))
+		c, err := ContenderFromJob(fmt.Sprint("job", i), "job", []byte(text))
 		check(t, err)
 		cfg.Contenders = append(cfg.Contenders, c)
 	}
@@ -129,12 +129,12 @@ func TestLabelsCountOnceTheyArrive(t *testing.T) {
 			cfg.Period.Rows = 1
 			results = append(results, run(t, cfg))
 		}
-		differ := func(first, next int, of func(Score) float64) bool {
-			return !slices.EqualFunc(results[0].Periods[first-1500:next-1500], results[1].Periods[first-1500:next-1500], func(a, b Score) bool { return of(a) == of(b) })
+		differ := func(first, next int, of func(MeanLosses) float64) bool {
+			return !slices.EqualFunc(results[0].Periods[first-1500:next-1500], results[1].Periods[first-1500:next-1500], func(a, b MeanLosses) bool { return of(a) == of(b) })
 		}
-		for k, of := range []func(Score) float64{
-			func(s Score) float64 { return s.Constant }, func(s Score) float64 { return s.LastLabel },
-			func(s Score) float64 { return s.Contenders[0].Loss }, func(s Score) float64 { return s.Contenders[1].Loss }, func(s Score) float64 { return s.Contenders[2].Loss },
+		for k, of := range []func(MeanLosses) float64{
+			func(s MeanLosses) float64 { return s.Constant }, func(s MeanLosses) float64 { return s.LastLabel },
+			func(s MeanLosses) float64 { return s.Contenders[0].Loss }, func(s MeanLosses) float64 { return s.Contenders[1].Loss }, func(s MeanLosses) float64 { return s.Contenders[2].Loss },
 		} {
 			if differ(1500, 2000, of) || differ(2100, 2201, of) {
 				t.Errorf("delay %s: predictor %d used a label before it arrived", delay, k)
@@ -198,7 +198,7 @@ func TestOrderAndPartitionsDoNotMatter(t *testing.T) {
 	check(t, err)
 	topic, err := stream.Open(t.Context(), "t")
 	check(t, err)
-	partitions, err := Topic(t.Context(), topic)
+	partitions, err := TopicSource(t.Context(), topic)
 	check(t, err)
 	for at, want := range map[time.Duration]int{-time.Hour: 0, time.Hour: len(rows)} {
 		if n, err := partitions.appended(t.Context(), time.Now().Add(at)); err != nil || n != int64(want) {
@@ -264,7 +264,7 @@ func TestBaselinesOfNumbers(t *testing.T) {
 // The step, the number of labels per model update, stays small if the newest label improves predictions, and grows if
 // it does not. In both cases the loss is close to that of updating after every label.
 func TestStepAdapts(t *testing.T) {
-	testrun.Slow(t, "it replays three histories row by row")
+	testrun.SkipUnlessSlow(t, "it replays three histories row by row")
 	for name, c := range map[string]struct {
 		rows        []event
 		delay       string
@@ -302,30 +302,30 @@ func TestLiveStateEqualsItsVersion(t *testing.T) {
 			if name == "classes" {
 				of = classes
 			}
-			r := &replay{cfg: config(t, fileOf(csvOf(t, of)), "1000 rows", "20 rows", job)}
+			r := &backtestRun{cfg: config(t, fileOf(csvOf(t, of)), "1000 rows", "20 rows", job)}
 			r.cfg.Progress = func(int64, int64) {}
 			defer r.close()
-			check(t, errors.Join(r.findDelay(ctx), r.read(ctx), r.findBounds(ctx)))
+			check(t, errors.Join(r.findDelay(ctx), r.loadSortedRows(ctx), r.findBounds(ctx)))
 			store, err := snapshot.OpenBucket(ctx, "mem://")
 			check(t, err)
 			defer store.Close()
-			entries, err := r.prepare(ctx, store)
+			entries, err := r.prepareContenders(ctx, store)
 			check(t, err)
 			p, err := newPlayer(ctx, r, &entries[0], store)
 			check(t, err)
-			board := newScores(r, []*player{p}, tidemill.Delay{Rows: 1000})
-			check(t, r.play(ctx, []*player{p}, board))
-			if all := board.score(board.all); all.Contenders[0].Ungated > 0.9*all.Constant {
+			board := newScores(r, []*contenderRun{p}, tidemill.Delay{Rows: 1000})
+			check(t, r.runContenders(ctx, []*contenderRun{p}, board))
+			if all := board.meanLosses(board.all); all.Contenders[0].Ungated > 0.9*all.Constant {
 				t.Errorf("it has not learned: %+v", all)
 			}
-			version, err := p.learner.version()
+			version, err := p.learner.freezeModel()
 			check(t, err)
-			var live, frozen outputs
+			var live, frozen modelOutputs
 			check(t, errors.Join(p.q.evaluate(&live, p.learner, p.learned, p.q.end), p.q.evaluate(&frozen, version.NewScorer(), p.learned, p.q.end)))
 			if len(live.losses) < 20 || !slices.Equal(live.predictions, frozen.predictions) || !slices.Equal(live.losses, frozen.losses) {
 				t.Errorf("live %v, version %v", live.predictions, frozen.predictions)
 			}
-			if trained, err := p.learner.learn(ctx, &p.q, p.learned, p.q.end, false); err != nil {
+			if trained, err := p.learner.trainRound(ctx, &p.q, p.learned, p.q.end, false); err != nil {
 				t.Fatal(err)
 			} else if p.learner.trainsAsItServes() && !slices.EqualFunc(trained, live.losses, func(a, b float32) bool { return math.Abs(float64(a-b)) < 1e-4 }) {
 				t.Errorf("training has the losses %v, and serving %v", trained, live.losses)
@@ -336,7 +336,7 @@ func TestLiveStateEqualsItsVersion(t *testing.T) {
 
 // Memory does not grow with the history, although its windows get new keys all the time.
 func TestMemoryIsBounded(t *testing.T) {
-	testrun.Slow(t, "it replays 150,000 rows")
+	testrun.SkipUnlessSlow(t, "it replays 150,000 rows")
 	job := head + "label: {column: y, delay: 1d}\ncolumns: [{name: n, count: \"*\", by: [card], within: 1h}]\nfeatures: [{column: x}, {column: n}]\narchitecture: {kind: logistic}\n"
 	cfg := config(t, fileOf(csvOf(t, bursts(150_000))), "5000 rows", "", job)
 	cfg.Step = 64

@@ -29,7 +29,7 @@ func lossOf(l *tidemill.LabelSpec, prediction []float32, label float32) float64 
 }
 
 // newConstant returns an untrained constant baseline for a job. The baseline computes the given loss.
-func newConstant(job *tidemill.Spec, loss string) *predict.Constant {
+func newConstant(job *tidemill.Spec, loss string) *predict.ConstantBaseline {
 	s := *job
 	s.Architecture.Loss = loss
 	return predict.NewConstant(&s, make([]float32, max(1, len(s.Label.Classes))), 0)
@@ -43,9 +43,9 @@ func newConstant(job *tidemill.Spec, loss string) *predict.Constant {
 type baselines struct {
 	series   *seriesBaselines // nil if the rows are not series
 	spec     *tidemill.Spec
-	constant *predict.Constant
-	after    map[float32]*predict.Constant // class frequencies, keyed by the last known label; unused in regression
-	last     float32                       // last known label; NaN before the first one arrives
+	constant *predict.ConstantBaseline
+	after    map[float32]*predict.ConstantBaseline // class frequencies, keyed by the last known label; unused in regression
+	last     float32                               // last known label; NaN before the first one arrives
 	waiting  []waitingLabel
 }
 
@@ -62,12 +62,12 @@ type seriesPlace struct {
 }
 
 func newBaselines(s *tidemill.Spec) *baselines {
-	b := &baselines{spec: s, after: map[float32]*predict.Constant{}, last: float32(math.NaN())}
+	b := &baselines{spec: s, after: map[float32]*predict.ConstantBaseline{}, last: float32(math.NaN())}
 	b.constant = b.newConstant()
 	return b
 }
 
-func (b *baselines) newConstant() *predict.Constant {
+func (b *baselines) newConstant() *predict.ConstantBaseline {
 	return newConstant(b.spec, engine.Loss(&tidemill.Spec{Label: b.spec.Label}))
 }
 
@@ -87,7 +87,7 @@ func (b *baselines) losses(label float32, known int64, at seriesPlace) (constant
 		}
 		b.last = w.label
 		if b.series != nil {
-			b.series.learn(w.place.key, w.place.step, w.label)
+			b.series.addLabel(w.place.key, w.place.step, w.label)
 		}
 	}
 	labels := []float32{label}
@@ -112,7 +112,7 @@ func (b *baselines) losses(label float32, known int64, at seriesPlace) (constant
 	return constant, constant, 0
 }
 
-// wait queues the label of the row that b.losses scored last. The baselines learn the label once it has arrived.
-func (b *baselines) wait(rank int64, label, weight float32, at seriesPlace) {
+// queueLabel queues the label of the row that b.losses scored last. The baselines learn the label once it has arrived.
+func (b *baselines) queueLabel(rank int64, label, weight float32, at seriesPlace) {
 	b.waiting = append(b.waiting, waitingLabel{rank, label, weight, b.last, at})
 }

@@ -35,9 +35,9 @@ type Contender struct {
 	files      [][]byte
 }
 
-// Job returns the contender for the text of a job file, in YAML or SQL. file is its name in errors.
-func Job(name, file string, text []byte) (*Contender, error) {
-	if sql.Fills(text) {
+// ContenderFromJob returns the contender for the text of a job file, in YAML or SQL. file is its name in errors.
+func ContenderFromJob(name, file string, text []byte) (*Contender, error) {
+	if sql.IsInsert(text) {
 		return nil, tidemill.Invalid("%s is a pipe, which has no model", "name a job that trains a model", name)
 	}
 	c := &Contender{Name: name, submission: &jobs.Submission{YAML: text, File: file, Files: map[string]string{}}}
@@ -50,12 +50,12 @@ func Job(name, file string, text []byte) (*Contender, error) {
 	}
 	c.draft, c.Stream = draft, &draft.Stream
 	if joined != nil {
-		input, err := joined.Input()
+		input, err := joined.InputSettings()
 		if err != nil {
 			return nil, err
 		}
 		c.Stream = &tidemill.StreamSpec{Topic: joined.Topic, Kafka: input.Stream.Kafka}
-		if c.Join, err = joinOf(joined, file); err != nil {
+		if c.Join, err = labelJoinOf(joined, file); err != nil {
 			return nil, err
 		}
 		c.Join.query.Rules = draft.Rules
@@ -67,30 +67,30 @@ func Job(name, file string, text []byte) (*Contender, error) {
 // must not modify it.
 func (c *Contender) Draft() *tidemill.Spec { return c.draft }
 
-// Attach adds a model file that a job's columns refer to by name. If name is "", data is the job's graph file.
-func (c *Contender) Attach(name string, data []byte) {
+// AttachModelFile adds a model file that a job's columns refer to by name. If name is "", data is the job's graph file.
+func (c *Contender) AttachModelFile(name string, data []byte) {
 	c.files = append(c.files, data)
 	if name == "" {
-		c.submission.Graph = sumOf(data)
+		c.submission.Graph = checksum(data)
 	} else {
-		c.submission.Files[name] = sumOf(data)
+		c.submission.Files[name] = checksum(data)
 	}
 }
 
 // ModelFile returns the contender for a file that import accepts. Only the fields File, Columns, Positive and Label of
 // o are used. Label is needed only in a backtest without jobs.
 func ModelFile(name string, data []byte, o jobs.Import) *Contender {
-	o.Model, o.Topic, o.Sum = "imported", sampleTopic, sumOf(data)
+	o.Model, o.Topic, o.Sum = "imported", sampleTopic, checksum(data)
 	return &Contender{Name: name, imported: &o, files: [][]byte{data}}
 }
 
-func sumOf(data []byte) string {
+func checksum(data []byte) string {
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:])
 }
 
-// An entry is a contender that is ready to be replayed.
-type entry struct {
+// An preparedContender is a contender that is ready to be replayed.
+type preparedContender struct {
 	name  string
 	spec  *tidemill.Spec
 	file  *snapshot.VersionFiles // the imported model file; nil for a job
@@ -107,9 +107,9 @@ const (
 	sampleTopic             = "history"
 )
 
-// prepare completes the specs of all contenders from a sample of the backlog. If that fails, for example because all
+// prepareContenders completes the specs of all contenders from a sample of the backlog. If that fails, for example because all
 // labels in the backlog are equal, it retries with later rows too.
-func (r *replay) prepare(ctx context.Context, store *blob.Bucket) ([]entry, error) {
+func (r *backtestRun) prepareContenders(ctx context.Context, store *blob.Bucket) ([]preparedContender, error) {
 	for _, c := range r.cfg.Contenders {
 		for _, data := range c.files {
 			if _, err := snapshot.WriteGraph(ctx, store, data); err != nil {
@@ -127,7 +127,7 @@ func (r *replay) prepare(ctx context.Context, store *blob.Bucket) ([]entry, erro
 
 // prepareOn completes the specs of all contenders from the first n rows. Model files predict the label of the first
 // job.
-func (r *replay) prepareOn(ctx context.Context, store *blob.Bucket, n int64) ([]entry, error) {
+func (r *backtestRun) prepareOn(ctx context.Context, store *blob.Bucket, n int64) ([]preparedContender, error) {
 	stream := mem.New(mem.Config{})
 	defer stream.Close()
 	topic, err := stream.Create(ctx, sampleTopic, 1, r.schema)
@@ -135,7 +135,7 @@ func (r *replay) prepareOn(ctx context.Context, store *blob.Bucket, n int64) ([]
 		return nil, err
 	}
 	size := 0
-	err = r.scan(ctx, n, func(rec arrow.RecordBatch, _ []int64) error {
+	err = r.scanFirstRows(ctx, n, func(rec arrow.RecordBatch, _ []int64) error {
 		if size += rows.Size(rec); size > sampleBytes && size > rows.Size(rec) {
 			return io.EOF
 		}
@@ -154,7 +154,7 @@ func (r *replay) prepareOn(ctx context.Context, store *blob.Bucket, n int64) ([]
 		return nil, err
 	}
 	var first *tidemill.Spec
-	entries := make([]entry, len(r.cfg.Contenders))
+	entries := make([]preparedContender, len(r.cfg.Contenders))
 	for i, c := range r.cfg.Contenders {
 		e := &entries[i]
 		e.name = c.Name
@@ -183,13 +183,15 @@ func (r *replay) prepareOn(ctx context.Context, store *blob.Bucket, n int64) ([]
 
 // sameTask returns an error if the contenders' losses are not comparable, because their label types or weights differ.
 // The label values are compared later, row by row.
-func sameTask(entries []entry) error {
+func sameTask(entries []preparedContender) error {
 	a := &entries[0]
-	at := slices.IndexFunc(entries, func(b entry) bool { return b.spec.Label.Type != a.spec.Label.Type || b.spec.Weight != a.spec.Weight })
+	at := slices.IndexFunc(entries, func(b preparedContender) bool {
+		return b.spec.Label.Type != a.spec.Label.Type || b.spec.Weight != a.spec.Weight
+	})
 	if at < 0 {
 		return nil
 	}
-	task := func(e *entry) string {
+	task := func(e *preparedContender) string {
 		if e.spec.Weight == "" {
 			return fmt.Sprintf("%s has a %s label", e.name, e.spec.Label.Type)
 		}

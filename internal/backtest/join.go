@@ -28,13 +28,13 @@ type Join struct {
 	query                      join.Query
 }
 
-// joinOf returns the label join in the query of a SQL job.
-func joinOf(rows *sql.Rows, file string) (*Join, error) {
+// labelJoinOf returns the label join in the query of a SQL job.
+func labelJoinOf(rows *sql.Rows, file string) (*Join, error) {
 	pipe, err := sql.TranslatePipe([]byte(rows.SQL), file)
 	if err != nil {
-		return nil, rows.Located(err)
+		return nil, rows.RemapError(err)
 	}
-	l := pipe.Items[slices.IndexFunc(pipe.Items, func(it sql.Item) bool { return it.Later != nil })].Later
+	l := pipe.Items[slices.IndexFunc(pipe.Items, func(it sql.PipeSelectItem) bool { return it.Later != nil })].Later
 	return &Join{Rows: rows.Topic, Labels: l.Topic, column: rows.Label, key: l.Key, time: l.Time, rowKey: l.RowKey, rowTime: l.RowTime, within: l.Within, query: l.Query}, nil
 }
 
@@ -50,7 +50,7 @@ type joiner struct {
 	labeller    *join.Reader
 }
 
-func newJoiner(j *Join, events, labels *history) (*joiner, error) {
+func newJoiner(j *Join, events, labels *pastRows) (*joiner, error) {
 	key, err := findColumn(labels.schema, labels.source.Name, j.key)
 	if err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func (j *joiner) join(rec arrow.RecordBatch, times []int64) (arrow.RecordBatch, 
 		}
 		j.labels.Forget(times[0])
 	}
-	results, err := j.labels.Results(rec.Column(j.rowKey), times)
+	results, err := j.labels.EventLabels(rec.Column(j.rowKey), times)
 	if err != nil {
 		return nil, err
 	}
@@ -133,12 +133,12 @@ const minMissedLabels = 12
 
 // noteEarlyEnd adds a note if the labels end so long before the rows that they seem to have been cut off. The
 // arguments are the times of the last row and the last label.
-func (r *replay) noteEarlyEnd(lastRow, lastLabel int64) error {
-	covered, err := r.history.before(lastLabel + 1)
+func (r *backtestRun) noteEarlyEnd(lastRow, lastLabel int64) error {
+	covered, err := r.history.countOlderThan(lastLabel + 1)
 	if err != nil {
 		return err
 	}
-	settled, err := r.history.before(lastRow - r.join.within.Milliseconds() + 1)
+	settled, err := r.history.countOlderThan(lastRow - r.join.within.Milliseconds() + 1)
 	if err != nil {
 		return err
 	}

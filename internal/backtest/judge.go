@@ -23,9 +23,9 @@ type judge struct {
 	line     *gate.Line     // the gate; nil if gate.mode is off
 	delay    tidemill.Delay // the job's label.delay
 	unmarked bool           // true once the old versions that the gate retains to measure the loss at the label delay may be discarded
-	q        *queue
-	constant *predict.Constant // constant baseline, trained on the labels that the gate has seen
-	versions map[int64]*version
+	q        *rowQueue
+	constant *predict.ConstantBaseline // constant baseline, trained on the labels that the gate has seen
+	versions map[int64]*frozenVersion
 	made     int64 // number of the last version that was made
 	cut      int64 // number of rows that the last version was trained on
 	// decided is called for each change of the serving version, except for routine ones in which a version succeeds its
@@ -33,17 +33,17 @@ type judge struct {
 	decided func(*tidemill.Champion)
 }
 
-// A version is a frozen model. It caches its losses on the rows that the gate will evaluate next.
-type version struct {
+// A frozenVersion is a frozen model. It caches its losses on the rows that the gate will evaluate next.
+type frozenVersion struct {
 	*predict.Scorer
-	finite   error             // error that names a non-finite value of the model, or nil
-	constant *predict.Constant // constant baseline of the version's training rows; nil if the job has no label delay
-	first    int64             // number of the first row whose loss is cached
-	ahead    outputs
+	finite   error                     // error that names a non-finite value of the model, or nil
+	constant *predict.ConstantBaseline // constant baseline of the version's training rows; nil if the job has no label delay
+	first    int64                     // number of the first row whose loss is cached
+	ahead    modelOutputs
 }
 
 // losses returns the version's losses on the rows from first up to next. They are valid until the next call.
-func (v *version) losses(q *queue, first, next int64) ([]float32, error) {
+func (v *frozenVersion) losses(q *rowQueue, first, next int64) ([]float32, error) {
 	if first < v.first || next > v.first+int64(len(v.ahead.losses)) {
 		v.first = first
 		if err := q.evaluate(&v.ahead, v, first, max(next, min(first+aheadRows, q.end))); err != nil {
@@ -53,8 +53,8 @@ func (v *version) losses(q *queue, first, next int64) ([]float32, error) {
 	return v.ahead.losses[first-v.first : next-v.first], nil
 }
 
-// newest returns the number of the newest version that the gate has accepted, or 0 if there is none.
-func (j *judge) newest() int64 {
+// newestAccepted returns the number of the newest version that the gate has accepted, or 0 if there is none.
+func (j *judge) newestAccepted() int64 {
 	if j.line == nil {
 		return j.made
 	}
@@ -81,8 +81,8 @@ func (j *judge) step(e gate.Event) error {
 }
 
 // newVersion returns the version of a model that was trained on cut rows.
-func (j *judge) newVersion(m *predict.Model, cut int64) *version {
-	v := &version{Scorer: m.NewScorer(), finite: m.Finite()}
+func (j *judge) newVersion(m *predict.Model, cut int64) *frozenVersion {
+	v := &frozenVersion{Scorer: m.NewScorer(), finite: m.CheckFinite()}
 	if gate.Lag(j.delay) > 0 {
 		v.constant = predict.NewConstant(m.Spec(), j.constant.Values(), float64(cut))
 	}
@@ -92,7 +92,7 @@ func (j *judge) newVersion(m *predict.Model, cut int64) *version {
 // offer passes a version to the gate. The argument cut is the number of rows that the version was trained on, and last
 // is true if it has learned the whole backlog. If compare is true, the gate also gets the losses of the version and of
 // its predecessor on the newest rows.
-func (j *judge) offer(v *version, cut int64, last, compare bool) error {
+func (j *judge) offer(v *frozenVersion, cut int64, last, compare bool) error {
 	j.made, j.cut = j.made+1, cut
 	if j.line == nil {
 		j.versions[j.made] = v
@@ -101,8 +101,8 @@ func (j *judge) offer(v *version, cut int64, last, compare bool) error {
 	e := gate.Offer{Version: j.made, Cut: tidemill.Cut{cut}, Last: last, Examples: cut, Time: j.q.times[cut-1-j.q.first]}
 	fine := gate.FindingOf(nil)
 	e.Mechanics = gate.Mechanics{Integrity: fine, Finite: gate.FindingOf(v.finite), Loads: fine, ParityRows: 1}
-	if before := j.versions[j.newest()]; before != nil && compare {
-		if err := j.compare(&e, v, before, max(j.q.first, cut-compareRows), cut); err != nil {
+	if before := j.versions[j.newestAccepted()]; before != nil && compare {
+		if err := j.compareWithPrevious(&e, v, before, max(j.q.first, cut-compareRows), cut); err != nil {
 			return err
 		}
 	}
@@ -122,18 +122,18 @@ func (j *judge) offer(v *version, cut int64, last, compare bool) error {
 	return err
 }
 
-// compare fills in the losses of a version and of its predecessor on the rows from first up to next.
-func (j *judge) compare(e *gate.Offer, v, predecessor *version, first, next int64) error {
-	var now, was outputs
+// compareWithPrevious fills in the losses of a version and of its predecessor on the rows from first up to next.
+func (j *judge) compareWithPrevious(e *gate.Offer, v, predecessor *frozenVersion, first, next int64) error {
+	var now, was modelOutputs
 	if err := j.q.evaluate(&now, v, first, next); err != nil {
 		return err
 	}
 	if err := j.q.evaluate(&was, predecessor, first, next); err != nil {
 		return err
 	}
-	labels, total := j.q.span(j.q.labels, first, next), 0.0
+	labels, total := j.q.sliceRows(j.q.labels, first, next), 0.0
 	constant := j.constant.Losses(labels, nil, len(labels))
-	for i, weight := range j.q.span(j.q.weights, first, next) {
+	for i, weight := range j.q.sliceRows(j.q.weights, first, next) {
 		if w := float64(weight); w > 0 {
 			e.Worse, total = append(e.Worse, j.line.Unit(w)*float64(now.losses[i]-was.losses[i])), total+w
 			e.Loss += w / total * (float64(now.losses[i]) - e.Loss)
@@ -144,12 +144,12 @@ func (j *judge) compare(e *gate.Offer, v, predecessor *version, first, next int6
 	return nil
 }
 
-// count passes the labels and losses of the rows [first, next) to the gate. The argument live is false for rows of the
+// reportLosses passes the labels and losses of the rows [first, next) to the gate. The argument live is false for rows of the
 // backlog. The argument losses holds the losses of the newest accepted model, and updated is true if that model
 // includes live updates. If losses is nil, count computes them with the newest accepted version.
-func (j *judge) count(first, next int64, live bool, losses []float32, updated bool) error {
+func (j *judge) reportLosses(first, next int64, live bool, losses []float32, updated bool) error {
 	q := j.q
-	prior := j.constant.Losses(q.span(q.labels, first, next), q.span(q.weights, first, next), 0)
+	prior := j.constant.Losses(q.sliceRows(q.labels, first, next), q.sliceRows(q.weights, first, next), 0)
 	if j.line == nil {
 		return nil
 	}
@@ -157,7 +157,7 @@ func (j *judge) count(first, next int64, live bool, losses []float32, updated bo
 	if !live {
 		next = max(first, min(next, j.cut+backlogRows))
 	}
-	if j.newest() == 0 {
+	if j.newestAccepted() == 0 {
 		return nil
 	}
 	if next > first {
@@ -168,15 +168,15 @@ func (j *judge) count(first, next int64, live bool, losses []float32, updated bo
 	if next == end {
 		return nil
 	}
-	return j.step(gate.Answered{By: j.newest(), Unscored: [][]float32{q.span(q.labels, next, end)}})
+	return j.step(gate.Answered{By: j.newestAccepted(), Unscored: [][]float32{q.sliceRows(q.labels, next, end)}})
 }
 
 // countScored does the work of count for the rows that the gate scores. prior begins with the baseline's losses on them.
 func (j *judge) countScored(first, next int64, live bool, prior, losses []float32, updated bool) (err error) {
 	q := j.q
 	e := gate.Answered{
-		Range: tidemill.Range{First: first, Next: next}, By: j.newest(), Live: live, Updated: updated, Newest: losses,
-		Prior: prior[:next-first], Labels: q.span(q.labels, first, next), Weights: q.span(q.weights, first, next),
+		Range: tidemill.Range{First: first, Next: next}, By: j.newestAccepted(), Live: live, Updated: updated, Newest: losses,
+		Prior: prior[:next-first], Labels: q.sliceRows(q.labels, first, next), Weights: q.sliceRows(q.weights, first, next),
 	}
 	if e.Newest == nil {
 		if e.Newest, err = j.versions[e.By].losses(q, first, next); err != nil {
@@ -222,8 +222,8 @@ func (j *judge) countMarked(first, next int64, live bool) error {
 		if err != nil {
 			return err
 		}
-		labels := q.span(q.labels, first, end)
-		e := gate.Delayed{By: by, Live: live, Loss: losses, Prior: v.constant.Losses(labels, nil, len(labels)), Weights: q.span(q.weights, first, end)}
+		labels := q.sliceRows(q.labels, first, end)
+		e := gate.Delayed{By: by, Live: live, Loss: losses, Prior: v.constant.Losses(labels, nil, len(labels)), Weights: q.sliceRows(q.weights, first, end)}
 		if err := j.step(e); err != nil {
 			return err
 		}
@@ -237,5 +237,5 @@ func (j *judge) countMarked(first, next int64, live bool) error {
 func (j *judge) countAnswered(first, next int64) error {
 	q := j.q
 	j.unmarked = true
-	return j.step(gate.Delayed{By: j.newest(), Live: true, Loss: q.span(q.answered, first, next), Prior: q.span(q.prior, first, next), Weights: q.span(q.weights, first, next)})
+	return j.step(gate.Delayed{By: j.newestAccepted(), Live: true, Loss: q.sliceRows(q.answered, first, next), Prior: q.sliceRows(q.prior, first, next), Weights: q.sliceRows(q.weights, first, next)})
 }

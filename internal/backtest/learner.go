@@ -50,7 +50,7 @@ func newLearner(ctx context.Context, job *tidemill.Spec, schema *arrow.Schema, s
 			return nil, err
 		}
 	}
-	if l.model, err = model.CompileIn(ctx, store, s, schema, engine.Options{Threads: 1, Gradients: true}); err != nil {
+	if l.model, err = model.CompileFromStore(ctx, store, s, schema, engine.Options{Threads: 1, Gradients: true}); err != nil {
 		return nil, err
 	}
 	if l.server, err = ps.NewInline(ctx, ps.Config{Member: self, Bucket: store, Logger: slog.New(slog.DiscardHandler)}, a); err != nil {
@@ -61,16 +61,16 @@ func newLearner(ctx context.Context, job *tidemill.Spec, schema *arrow.Schema, s
 	return l, err
 }
 
-// roundAt returns the size of the job's next round after it has trained on the given number of rows, assuming that
+// roundSizeAt returns the size of the job's next round after it has trained on the given number of rows, assuming that
 // enough rows are waiting.
-func (l *learner) roundAt(rows int64) int64 {
-	size, _ := order.SizeAt(&l.job, rows)
+func (l *learner) roundSizeAt(rows int64) int64 {
+	size, _ := order.RoundSizeAt(&l.job, rows)
 	return size
 }
 
-// learn trains on the rows from first up to next in one round. It returns each row's loss before the update, omitting
+// trainRound trains on the rows from first up to next in one round. It returns each row's loss before the update, omitting
 // rows whose gradient is not finite.
-func (l *learner) learn(ctx context.Context, q *queue, first, next int64, last bool) ([]float32, error) {
+func (l *learner) trainRound(ctx context.Context, q *rowQueue, first, next int64, last bool) ([]float32, error) {
 	for l.worker.Added() < next {
 		l.worker.Add(q.blockOf(l.worker.Added()).rows)
 	}
@@ -82,7 +82,7 @@ func (l *learner) learn(ctx context.Context, q *queue, first, next int64, last b
 // before that round.
 func (l *learner) trainsAsItServes() bool {
 	s := l.model.Spec
-	if l.model.Solves() {
+	if l.model.EngineOwnsState() {
 		return !s.Label.Delay.IsZero()
 	}
 	return s.Optimizer.Average == nil && s.Architecture.Dropout == 0 && s.Architecture.Kind != tidemill.Graph
@@ -99,8 +99,8 @@ func (l *learner) Evaluate(rows arrow.RecordBatch) (predictions, losses []float3
 	return l.live.Evaluate(rows)
 }
 
-// version returns a frozen copy of the current model.
-func (l *learner) version() (*predict.Model, error) {
+// freezeModel returns a frozen copy of the current model.
+func (l *learner) freezeModel() (*predict.Model, error) {
 	files, err := l.server.Version()
 	if err != nil {
 		return nil, err

@@ -7,10 +7,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// A queue holds a contender's usable rows until their labels have been learned. Rows are numbered from 0 in the order
+// A rowQueue holds a contender's usable rows until their labels have been learned. Rows are numbered from 0 in the order
 // of the history, and the queue holds the rows from first up to end. They are garbage-collected, so the queue never
 // calls Release.
-type queue struct {
+type rowQueue struct {
 	first, end int64
 	blocks     []block
 	// The following slices have one element per row, starting at row first.
@@ -29,7 +29,7 @@ type block struct {
 }
 
 // add appends rows. weights is empty if all weights are 1.
-func (q *queue) add(rows arrow.RecordBatch, ranks, times []int64, labels, weights []float32) {
+func (q *rowQueue) add(rows arrow.RecordBatch, ranks, times []int64, labels, weights []float32) {
 	if len(ranks) == 0 {
 		return
 	}
@@ -43,7 +43,7 @@ func (q *queue) add(rows arrow.RecordBatch, ranks, times []int64, labels, weight
 }
 
 // drop removes the blocks that end at or before the given row.
-func (q *queue) drop(row int64) {
+func (q *rowQueue) drop(row int64) {
 	for len(q.blocks) > 0 && q.first+q.blocks[0].rows.NumRows() <= row {
 		n := q.blocks[0].rows.NumRows()
 		q.blocks[0] = block{}
@@ -54,22 +54,22 @@ func (q *queue) drop(row int64) {
 }
 
 // rank converts a row's number in the queue to its position in the whole history, which includes unusable rows.
-func (q *queue) rank(row int64) int64 { return q.ranks[row-q.first] }
+func (q *rowQueue) rank(row int64) int64 { return q.ranks[row-q.first] }
 
-// before returns how many of the queue's rows precede the given position in the history, including rows that the queue
+// countBefore returns how many of the queue's rows precede the given position in the history, including rows that the queue
 // has already dropped.
-func (q *queue) before(rank int64) int64 {
+func (q *rowQueue) countBefore(rank int64) int64 {
 	i, _ := slices.BinarySearch(q.ranks, rank)
 	return q.first + int64(i)
 }
 
-// span returns the elements of one of the queue's slices for the rows from first up to next.
-func (q *queue) span(values []float32, first, next int64) []float32 {
+// sliceRows returns the elements of one of the queue's slices for the rows from first up to next.
+func (q *rowQueue) sliceRows(values []float32, first, next int64) []float32 {
 	return values[first-q.first : next-q.first]
 }
 
 // blockOf returns the block that contains a row.
-func (q *queue) blockOf(row int64) block {
+func (q *rowQueue) blockOf(row int64) block {
 	i, found := slices.BinarySearchFunc(q.blocks, row, func(b block, row int64) int { return int(b.first - row) })
 	if !found {
 		i--
@@ -83,20 +83,20 @@ type evaluator interface {
 	Quantiles(predictions []float32, levels []float64) []float64
 }
 
-// outputs are a model's predictions and losses on consecutive rows.
-type outputs struct {
+// modelOutputs are a model's predictions and losses on consecutive rows.
+type modelOutputs struct {
 	predictions, losses []float32
 	by                  evaluator // the model that has computed them
 }
 
-// of returns the predictions for the i-th row.
-func (o *outputs) of(i int) []float32 {
+// predictionsAt returns the predictions for the i-th row.
+func (o *modelOutputs) predictionsAt(i int) []float32 {
 	k := len(o.predictions) / len(o.losses)
 	return o.predictions[i*k : (i+1)*k]
 }
 
 // evaluate scores the rows from first up to next and stores the results in out, reusing its memory.
-func (q *queue) evaluate(out *outputs, by evaluator, first, next int64) error {
+func (q *rowQueue) evaluate(out *modelOutputs, by evaluator, first, next int64) error {
 	out.predictions, out.losses, out.by = out.predictions[:0], out.losses[:0], by
 	for first < next {
 		b := q.blockOf(first)

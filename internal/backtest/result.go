@@ -21,15 +21,15 @@ type Result struct {
 	Delay      string `json:"delay"`
 	Period     string `json:"period"`
 	// Backlog is the number of rows whose labels were known when scoring began.
-	Backlog int64    `json:"backlog"`
-	All     Score    `json:"all"`
-	Periods []Score  `json:"periods"`
-	Replays []Replay `json:"replays"` // details of the replay, one per contender
-	Notes   []string `json:"notes,omitempty"`
+	Backlog int64              `json:"backlog"`
+	All     MeanLosses         `json:"all"`
+	Periods []MeanLosses       `json:"periods"`
+	Replays []ContenderDetails `json:"replays"` // details of the replay, one per contender
+	Notes   []string           `json:"notes,omitempty"`
 	// BySeries is set if the last known label is that of the row's own series.
 	BySeries bool `json:"by_series,omitempty"`
 	// Tracks holds the newest forecasts of the first contender that has series, for Page.
-	Tracks []evalmetrics.Track `json:"-"`
+	Tracks []evalmetrics.ForecastTrack `json:"-"`
 }
 
 // Values of Result.Metric.
@@ -38,19 +38,19 @@ const (
 	SquaredError = "squared_error"
 )
 
-// A Place identifies a row of the history.
-type Place struct {
+// A RowLocation identifies a row of the history.
+type RowLocation struct {
 	Row  int64     `json:"row"` // position in time order, counted from 0
 	Time time.Time `json:"time,omitzero"`
 }
 
-// A Score holds the weighted mean losses on a range of rows.
-type Score struct {
-	First     Place   `json:"first"`
-	Last      Place   `json:"last"`
-	Rows      int64   `json:"rows"`
-	Constant  float64 `json:"constant"`
-	LastLabel float64 `json:"last_label"`
+// A MeanLosses holds the weighted mean losses on a range of rows.
+type MeanLosses struct {
+	First     RowLocation `json:"first"`
+	Last      RowLocation `json:"last"`
+	Rows      int64       `json:"rows"`
+	Constant  float64     `json:"constant"`
+	LastLabel float64     `json:"last_label"`
 	// SeasonalNaive is the loss of the series' newest known label from a whole number of seasons earlier. It is nil
 	// unless a contender has series with a period.
 	SeasonalNaive *float64 `json:"seasonal_naive,omitempty"`
@@ -70,20 +70,20 @@ type Loss struct {
 	EarlierShare  float64 `json:"earlier_share"`
 	// Differences compares Loss with the constant baseline, with the last-label baseline, and with each earlier
 	// contender, and with seasonal naive if there is one, in this order.
-	Differences []Difference `json:"differences"`
+	Differences []LossDifference `json:"differences"`
 	// Quantiles measures the intervals that clients would have got. It is nil if the contender has none.
 	Quantiles *evalmetrics.Quantiles `json:"quantiles,omitempty"`
 }
 
-// A Difference is a contender's loss minus that of another predictor on the same rows. Below 0 the contender is better.
-type Difference struct {
+// A LossDifference is a contender's loss minus that of another predictor on the same rows. Below 0 the contender is better.
+type LossDifference struct {
 	Against string  `json:"against"`
 	Mean    float64 `json:"mean"`
 	// Interval is the lower and the upper end of a 95 % confidence interval that allows for correlated rows; nil below 256 rows.
 	Interval []float64 `json:"interval"`
 }
 
-// Values of Difference.Against for the baselines.
+// Values of LossDifference.Against for the baselines.
 const (
 	AgainstConstant      = "constant"
 	AgainstLastLabel     = "last known label"
@@ -91,7 +91,7 @@ const (
 )
 
 // Verdict returns "better" or "worse" if the interval excludes 0, and otherwise "unclear".
-func (d *Difference) Verdict() string {
+func (d *LossDifference) Verdict() string {
 	switch {
 	case d.Interval != nil && d.Interval[1] < 0:
 		return "better"
@@ -101,37 +101,37 @@ func (d *Difference) Verdict() string {
 	return "unclear"
 }
 
-// A Replay describes how one contender was replayed.
-type Replay struct {
+// A ContenderDetails describes how one contender was replayed.
+type ContenderDetails struct {
 	Name string `json:"name"`
 	// Step is the mean number of labels from one update to the next; 0 if there was no update.
 	Step float64 `json:"step"`
 	// Skipped counts the rows in the scored range that the contender could not use, by cause.
 	Skipped map[string]int64 `json:"skipped,omitempty"`
 	// Takeovers lists the first 200 changes of the champion. TakeoverCount is the total number of changes.
-	Takeovers     []Takeover `json:"takeovers,omitempty"`
-	TakeoverCount int64      `json:"takeover_count"`
+	Takeovers     []ChampionChange `json:"takeovers,omitempty"`
+	TakeoverCount int64            `json:"takeover_count"`
 }
 
-// A Takeover is a decision of the gate that changes which predictor serves.
-type Takeover struct {
-	Place
+// A ChampionChange is a decision of the gate that changes which predictor serves.
+type ChampionChange struct {
+	RowLocation
 	Serves string `json:"serves"`
 	Why    string `json:"why"`
 }
 
-// Values of Takeover.Serves: the predictor that serves after a decision of the gate.
+// Values of ChampionChange.Serves: the predictor that serves after a decision of the gate.
 const (
 	ServesConstant = "constant"
 	ServesEarlier  = "earlier version"
 	ServesNewest   = "newest version"
 )
 
-func (r *replay) place(rank, ms int64) Place {
-	if r.history.column() == "" {
-		return Place{Row: rank}
+func (r *backtestRun) rowLocation(rank, ms int64) RowLocation {
+	if r.history.timeColumn() == "" {
+		return RowLocation{Row: rank}
 	}
-	return Place{rank, utc(min(max(ms, firstTime), lastTime))}
+	return RowLocation{rank, utc(min(max(ms, firstTime), lastTime))}
 }
 
 // shortDelay returns d as text, with 6h for 6h0m0s.
@@ -142,17 +142,17 @@ func shortDelay(d tidemill.Delay) string {
 // firstTime and lastTime bound the times that JSON can express: the years 1 to 9999.
 const firstTime, lastTime = -62135596799000, 253402300799000
 
-func (r *replay) result(players []*player, board *scores) (*Result, error) {
+func (r *backtestRun) result(players []*contenderRun, board *scoreboard) (*Result, error) {
 	board.closePeriod()
 	out := &Result{
-		Source: filepath.Base(r.cfg.Rows.Name), TimeColumn: r.history.column(), Label: players[0].spec.Label.Column, Metric: LogLoss,
+		Source: filepath.Base(r.cfg.Rows.Name), TimeColumn: r.history.timeColumn(), Label: players[0].spec.Label.Column, Metric: LogLoss,
 		Delay: shortDelay(r.delay), Period: shortDelay(board.period), Backlog: r.backlog, Periods: board.periods,
 	}
 	if players[0].spec.Label.Type == tidemill.Regression {
 		out.Metric = SquaredError
 	}
 	for _, p := range players {
-		one := Replay{Name: p.name, Skipped: p.skipped, Takeovers: p.takeovers, TakeoverCount: p.changes}
+		one := ContenderDetails{Name: p.name, Skipped: p.skipped, Takeovers: p.takeovers, TakeoverCount: p.changes}
 		if p.pace.updates > 0 {
 			one.Step = float64(p.pace.labels) / float64(p.pace.updates)
 		}
@@ -176,12 +176,12 @@ func (r *replay) result(players []*player, board *scores) (*Result, error) {
 	if b := board.baselines.series; b != nil {
 		out.BySeries, out.Tracks = true, b.tracks.Result()
 	}
-	out.All, out.Notes = board.score(board.all), r.notes
+	out.All, out.Notes = board.meanLosses(board.all), r.notes
 	return out, nil
 }
 
 // caveats returns the facts that a reader needs to interpret a contender's loss.
-func (p *player) caveats() (notes []string) {
+func (p *contenderRun) caveats() (notes []string) {
 	var skipped []string
 	for _, cause := range slices.Sorted(maps.Keys(p.skipped)) {
 		skipped = append(skipped, fmt.Sprintf("%d %s", p.skipped[cause], cause))

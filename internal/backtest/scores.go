@@ -17,22 +17,22 @@ const (
 	contendersAt
 )
 
-// scores sums the losses on the rows that all contenders have answered, overall and by period.
-type scores struct {
-	r         *replay
-	players   []*player
+// scoreboard sums the losses on the rows that all contenders have answered, overall and by period.
+type scoreboard struct {
+	r         *backtestRun
+	players   []*contenderRun
 	baselines *baselines
 	period    tidemill.Delay
-	all, open *tally
+	all, open *lossSums
 	number    int64 // sequence number of the current period
-	periods   []Score
-	losses    []float64 // losses on the current row, indexed by predictor
-	answers   []answer  // answers to the current row, indexed by contender
+	periods   []MeanLosses
+	losses    []float64   // losses on the current row, indexed by predictor
+	answers   []rowLosses // answers to the current row, indexed by contender
 }
 
-// A tally holds the sums over a range of rows.
-type tally struct {
-	first, last Place
+// A lossSums holds the sums over a range of rows.
+type lossSums struct {
+	first, last RowLocation
 	rows        int64
 	weight      float64
 	losses      []float64                    // weighted sums of losses, indexed by predictor
@@ -42,16 +42,16 @@ type tally struct {
 	leads       [][]gate.Lead                // for each contender, its loss differences from each predictor listed before it
 }
 
-func newScores(r *replay, players []*player, period tidemill.Delay) *scores {
+func newScores(r *backtestRun, players []*contenderRun, period tidemill.Delay) *scoreboard {
 	n := len(players)
-	return &scores{
+	return &scoreboard{
 		r: r, players: players, baselines: newBaselines(players[0].spec), period: period, all: newTally(n),
-		losses: make([]float64, contendersAt+n), answers: make([]answer, n),
+		losses: make([]float64, contendersAt+n), answers: make([]rowLosses, n),
 	}
 }
 
-func newTally(contenders int) *tally {
-	t := &tally{losses: make([]float64, contendersAt+contenders), ungated: make([]float64, contenders), servedBy: make([][3]int64, contenders)}
+func newTally(contenders int) *lossSums {
+	t := &lossSums{losses: make([]float64, contendersAt+contenders), ungated: make([]float64, contenders), servedBy: make([][3]int64, contenders)}
 	for k := range contenders {
 		t.leads = append(t.leads, make([]gate.Lead, contendersAt+k))
 		t.quantiles = append(t.quantiles, evalmetrics.NewQuantileSheet(evalmetrics.DefaultLevels()))
@@ -59,13 +59,13 @@ func newTally(contenders int) *tally {
 	return t
 }
 
-// add accumulates the losses of all compared jobs and model files on a chunk of rows. The baselines learn from the rows
+// addChunk accumulates the losses of all compared jobs and model files on a chunk of rows. The baselines learn from the rows
 // that the first of them could use.
-func (s *scores) add(c *chunk) error {
+func (s *scoreboard) addChunk(c *chunk) error {
 	first, at := &s.players[0].out, make([]int, len(s.players))
 	ofSeries := s.baselines.series
 	if ofSeries != nil {
-		if err := ofSeries.read(c.rows); err != nil {
+		if err := ofSeries.prepareChunk(c.rows); err != nil {
 			return err
 		}
 	}
@@ -77,7 +77,7 @@ func (s *scores) add(c *chunk) error {
 		}
 		s.losses[constantAt], s.losses[lastAt], s.losses[naiveAt] = s.baselines.losses(label, c.known[row], place)
 		if !s.r.delay.Forever || rank < s.r.backlog {
-			s.baselines.wait(rank, label, weight, place)
+			s.baselines.queueLabel(rank, label, weight, place)
 		}
 		common := rank >= s.r.from
 		for k, p := range s.players {
@@ -98,11 +98,11 @@ func (s *scores) add(c *chunk) error {
 			continue
 		}
 		actual := s.players[0].spec.Label.Offset + float64(label)
-		if err := s.count(rank, c.times[row], actual, float64(weight)); err != nil {
+		if err := s.addRow(rank, c.times[row], actual, float64(weight)); err != nil {
 			return err
 		}
 		if ofSeries != nil && ofSeries.owner >= 0 {
-			ofSeries.draw(c, row, actual, &s.answers[ofSeries.owner])
+			ofSeries.addToTrack(c, row, actual, &s.answers[ofSeries.owner])
 		}
 	}
 	return nil
@@ -119,8 +119,8 @@ func sameLabel(a *tidemill.LabelSpec, x float32, b *tidemill.LabelSpec, y float3
 // monday is the time of a Monday at midnight UTC, from which periods are counted.
 const monday = 4 * 24 * 3600 * 1000
 
-// count adds one row, whose losses are in s.losses and s.answers, to the overall tally and to that of its period.
-func (s *scores) count(rank, time int64, label, weight float64) error {
+// addRow adds one row, whose losses are in s.losses and s.answers, to the overall tally and to that of its period.
+func (s *scoreboard) addRow(rank, time int64, label, weight float64) error {
 	var number int64
 	if s.period.Rows > 0 {
 		number = (rank - s.r.from) / s.period.Rows
@@ -134,8 +134,8 @@ func (s *scores) count(rank, time int64, label, weight float64) error {
 		}
 		s.open, s.number = newTally(len(s.players)), number
 	}
-	place := s.r.place(rank, time)
-	for _, t := range []*tally{s.all, s.open} {
+	place := s.r.rowLocation(rank, time)
+	for _, t := range []*lossSums{s.all, s.open} {
 		if t.rows == 0 {
 			t.first = place
 		}
@@ -158,17 +158,17 @@ func (s *scores) count(rank, time int64, label, weight float64) error {
 }
 
 // closePeriod ends the open period, if there is one.
-func (s *scores) closePeriod() {
+func (s *scoreboard) closePeriod() {
 	if s.open != nil && s.open.weight > 0 {
-		s.periods = append(s.periods, s.score(s.open))
+		s.periods = append(s.periods, s.meanLosses(s.open))
 	}
 	s.open = nil
 }
 
-// score returns the means of a tally.
-func (s *scores) score(t *tally) Score {
+// meanLosses returns the means of a tally.
+func (s *scoreboard) meanLosses(t *lossSums) MeanLosses {
 	mean := func(k int) float64 { return t.losses[k] / t.weight }
-	out := Score{First: t.first, Last: t.last, Rows: t.rows, Constant: mean(constantAt), LastLabel: mean(lastAt)}
+	out := MeanLosses{First: t.first, Last: t.last, Rows: t.rows, Constant: mean(constantAt), LastLabel: mean(lastAt)}
 	names := []string{constantAt: AgainstConstant, lastAt: AgainstLastLabel, naiveAt: AgainstSeasonalNaive}
 	if s.baselines.series.seasonal() {
 		naive := mean(naiveAt)
@@ -180,7 +180,7 @@ func (s *scores) score(t *tally) Score {
 			ConstantShare: float64(t.servedBy[k][byConstant]) / float64(t.rows), EarlierShare: float64(t.servedBy[k][byAnchor]) / float64(t.rows),
 		}
 		for other, name := range names {
-			d := Difference{Against: name, Mean: l.Loss - mean(other)}
+			d := LossDifference{Against: name, Mean: l.Loss - mean(other)}
 			if margin, ok := t.leads[k][other].Margin(); ok {
 				d.Interval = []float64{d.Mean - margin/t.weight, d.Mean + margin/t.weight}
 			}

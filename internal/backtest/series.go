@@ -28,7 +28,7 @@ type seriesBaselines struct {
 	keys   []uint64 // key of each row of the current chunk
 	times  []int64  // local time of each
 	owner  int      // index of the contender whose forecasts are drawn; -1 if none has series
-	tracks evalmetrics.Tracks
+	tracks evalmetrics.ForecastTracks
 }
 
 // knownLabels holds the labels of one series that have arrived.
@@ -46,15 +46,15 @@ type stepLabel struct {
 const naiveSeasons = 2
 
 // newSeriesBaselines returns nil if the baselines do not apply.
-func newSeriesBaselines(r *replay, players []*player) (*seriesBaselines, error) {
+func newSeriesBaselines(r *backtestRun, players []*contenderRun) (*seriesBaselines, error) {
 	if players[0].spec.Label.Type != tidemill.Regression {
 		return nil, nil
 	}
-	b := &seriesBaselines{known: map[uint64]*knownLabels{}, owner: slices.IndexFunc(players, func(p *player) bool { return p.spec.Series.On() })}
+	b := &seriesBaselines{known: map[uint64]*knownLabels{}, owner: slices.IndexFunc(players, func(p *contenderRun) bool { return p.spec.Series.On() })}
 	if b.owner >= 0 {
 		players = players[b.owner:]
-		b.layout = series.Of(players[0].spec)
-		b.clock, b.season = b.layout.Clock(), b.layout.Season()
+		b.layout = series.LayoutOf(players[0].spec)
+		b.clock, b.season = b.layout.NewZoneClock(), b.layout.Season()
 		b.kept = naiveSeasons * b.season
 	}
 	for _, p := range players {
@@ -69,8 +69,8 @@ func newSeriesBaselines(r *replay, players []*player) (*seriesBaselines, error) 
 // seasonal reports whether there is a seasonal naive forecast. b may be nil.
 func (b *seriesBaselines) seasonal() bool { return b != nil && b.season > 0 }
 
-// read prepares the baselines for the rows of a chunk.
-func (b *seriesBaselines) read(rows arrow.RecordBatch) (err error) {
+// prepareChunk prepares the baselines for the rows of a chunk.
+func (b *seriesBaselines) prepareChunk(rows arrow.RecordBatch) (err error) {
 	b.keys, b.times, err = b.reader.Read(rows)
 	return err
 }
@@ -80,11 +80,11 @@ func (b *seriesBaselines) stepOf(ms int64) int64 {
 	if !b.seasonal() {
 		return 0
 	}
-	return b.layout.Place(b.clock, ms).Step
+	return b.layout.PositionAt(b.clock, ms).Step
 }
 
-// learn adds a label that has arrived.
-func (b *seriesBaselines) learn(key uint64, step int64, label float32) {
+// addLabel adds a label that has arrived.
+func (b *seriesBaselines) addLabel(key uint64, step int64, label float32) {
 	k := b.known[key]
 	if k == nil {
 		k = &knownLabels{}
@@ -124,8 +124,8 @@ func (b *seriesBaselines) predict(key uint64, step int64) (last, naive float32) 
 // trackShare is the share of the labels between the two inner levels of evalmetrics.DefaultLevels.
 const trackShare = 0.8
 
-// draw adds row i of a chunk to the track of its series.
-func (b *seriesBaselines) draw(c *chunk, i int, actual float64, a *answer) {
+// addToTrack adds row i of a chunk to the track of its series.
+func (b *seriesBaselines) addToTrack(c *chunk, i int, actual float64, a *rowLosses) {
 	p := evalmetrics.TrackPoint{Time: b.times[i], Actual: actual, Forecast: a.forecast, Low: math.NaN()}
 	if a.quantiles != nil {
 		p.Low, p.High = a.quantiles[1], a.quantiles[2]

@@ -9,14 +9,16 @@ import (
 
 // This file computes the predictions that a serving replica would have returned during the replay.
 
-// predict predicts the rows from first up to next with the model that the gate lets serve, and appends the losses to
+// predictAsServed predicts the rows from first up to next with the model that the gate lets serve, and appends the losses to
 // p.out.
-func (p *player) predict(first, next int64) error {
+func (p *contenderRun) predictAsServed(first, next int64) error {
 	q, j := &p.q, &p.judge
 	// ungated holds the outputs of the job's newest model state. The variable line holds the outputs of the newest
 	// state that the gate has accepted. Each is nil until such a state exists.
-	var ungated, line, served *outputs
-	score := func(out *outputs, by evaluator) (*outputs, error) { return out, q.evaluate(out, by, first, next) }
+	var ungated, line, served *modelOutputs
+	score := func(out *modelOutputs, by evaluator) (*modelOutputs, error) {
+		return out, q.evaluate(out, by, first, next)
+	}
 	var err error
 	if p.updates && p.learned > 0 {
 		if ungated, err = score(&p.newest, p.learner); err != nil {
@@ -24,10 +26,10 @@ func (p *player) predict(first, next int64) error {
 		}
 	}
 	line = ungated
-	if !p.updated() {
+	if !p.hasLiveUpdates() {
 		line = nil
-		if j.versions[j.newest()] != nil {
-			line, err = score(&p.other, j.versions[j.newest()])
+		if j.versions[j.newestAccepted()] != nil {
+			line, err = score(&p.other, j.versions[j.newestAccepted()])
 		}
 		if err != nil {
 			return err
@@ -37,10 +39,10 @@ func (p *player) predict(first, next int64) error {
 		ungated = line
 	}
 	if line != nil {
-		copy(q.span(q.answered, first, next), line.losses)
-		labels := q.span(q.labels, first, next)
+		copy(q.sliceRows(q.answered, first, next), line.losses)
+		labels := q.sliceRows(q.labels, first, next)
 		if gate.Lag(j.delay) > 0 && p.learned*maxGrowth >= first {
-			copy(q.span(q.prior, first, next), j.constant.Losses(labels, nil, len(labels)))
+			copy(q.sliceRows(q.prior, first, next), j.constant.Losses(labels, nil, len(labels)))
 		}
 	}
 	by := byConstant
@@ -48,14 +50,14 @@ func (p *player) predict(first, next int64) error {
 		by, served = byNewest, line
 	} else if champion != 0 {
 		by = byAnchor
-		if served, err = score(new(outputs), j.versions[champion]); err != nil {
+		if served, err = score(new(modelOutputs), j.versions[champion]); err != nil {
 			return err
 		}
 	}
 	var constant []float32
-	loss := func(out *outputs, i int, label float32) float64 {
+	loss := func(out *modelOutputs, i int, label float32) float64 {
 		if out != nil {
-			if loss := lossOf(&p.spec.Label, out.of(i), label); loss-loss == 0 {
+			if loss := lossOf(&p.spec.Label, out.predictionsAt(i), label); loss-loss == 0 {
 				return loss
 			}
 		}
@@ -69,13 +71,13 @@ func (p *player) predict(first, next int64) error {
 	if served != nil && engine.HasQuantiles(p.spec) {
 		quantiles = served.by.Quantiles(served.predictions, levels)
 	}
-	for i, label := range q.span(q.labels, first, next) {
-		a := answer{served: loss(served, i, label), by: by, forecast: p.spec.Label.Offset}
+	for i, label := range q.sliceRows(q.labels, first, next) {
+		a := rowLosses{served: loss(served, i, label), by: by, forecast: p.spec.Label.Offset}
 		if quantiles != nil {
 			a.quantiles = quantiles[i*len(levels):][:len(levels)]
 		}
 		if served != nil {
-			a.forecast += float64(served.of(i)[0])
+			a.forecast += float64(served.predictionsAt(i)[0])
 		} else {
 			a.forecast += float64(constant[0])
 		}
@@ -88,8 +90,8 @@ func (p *player) predict(first, next int64) error {
 	return nil
 }
 
-// decided records a change of the champion if it happens during the scored range.
-func (p *player) decided(c *tidemill.Champion) {
+// recordChampionChange records a change of the champion if it happens during the scored range.
+func (p *contenderRun) recordChampionChange(c *tidemill.Champion) {
 	if !p.caughtUp || p.r.delay.Forever {
 		return
 	}
@@ -98,5 +100,5 @@ func (p *player) decided(c *tidemill.Champion) {
 		return
 	}
 	serves := map[string]string{gate.KindWithdraw: ServesConstant, gate.KindRollback: ServesEarlier, gate.KindGate: ServesNewest}[c.Kind]
-	p.takeovers = append(p.takeovers, Takeover{Place: p.r.place(p.rank, p.now), Serves: serves, Why: c.Why})
+	p.takeovers = append(p.takeovers, ChampionChange{RowLocation: p.r.rowLocation(p.rank, p.now), Serves: serves, Why: c.Why})
 }

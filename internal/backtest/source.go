@@ -40,7 +40,7 @@ func File(name string, opts file.Options, warn func(string)) *Source {
 			return err
 		}
 		defer rows.Close()
-		for _, w := range file.Describe(rows).Warnings {
+		for _, w := range file.DetectionOf(rows).Warnings {
 			warn(w)
 		}
 		for ctx.Err() == nil {
@@ -61,8 +61,8 @@ func File(name string, opts file.Options, warn func(string)) *Source {
 	}}
 }
 
-// Topic returns the rows that a topic holds now, from all partitions. The caller closes the topic after the backtest.
-func Topic(ctx context.Context, topic source.Topic) (*Source, error) {
+// TopicSource returns the rows that a topic holds now, from all partitions. The caller closes the topic after the backtest.
+func TopicSource(ctx context.Context, topic source.Topic) (*Source, error) {
 	info, err := topic.Info(ctx)
 	if err != nil {
 		return nil, err

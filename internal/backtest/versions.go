@@ -15,7 +15,7 @@ const (
 
 // offerIfDue makes a version if the job would make one and the gate needs it. The job's intervals are measured in event
 // time.
-func (p *player) offerIfDue() error {
+func (p *contenderRun) offerIfDue() error {
 	j, every := &p.judge, p.spec.Train.Snapshot
 	switch {
 	case p.learner == nil || j.line == nil:
@@ -28,11 +28,11 @@ func (p *player) offerIfDue() error {
 		return nil
 	case p.learned-j.cut < every.Rows:
 		return nil
-	case p.r.history.column() != "" && j.made > 0 && p.now < p.versionAt+max(every.Time, p.spec.Gate.Every).Milliseconds():
+	case p.r.history.timeColumn() != "" && j.made > 0 && p.now < p.versionAt+max(every.Time, p.spec.Gate.Every).Milliseconds():
 		return nil
 	case p.stuck || p.learned-p.copied >= p.copyInterval():
 		return p.makeVersion(true)
-	case j.unmarked && p.updated() && j.markDue(p.learned):
+	case j.unmarked && p.hasLiveUpdates() && j.markDue(p.learned):
 		// The gate measures the age of its evidence by counting the versions that it has marked for the label delay, so
 		// it needs a new version. Here the marked versions are never used to score rows, so the last copy of the model
 		// can be offered again.
@@ -43,7 +43,7 @@ func (p *player) offerIfDue() error {
 }
 
 // copyInterval returns the least number of rows between two copies of the model.
-func (p *player) copyInterval() int64 {
+func (p *contenderRun) copyInterval() int64 {
 	tables := p.learner.server.TableRows() / copyShare
 	switch {
 	case p.updates:
@@ -56,11 +56,11 @@ func (p *player) copyInterval() int64 {
 
 // makeVersion offers a copy of the current model to the gate. The argument last is true if the model has learned the
 // whole backlog.
-func (p *player) makeVersion(last bool) (err error) {
+func (p *contenderRun) makeVersion(last bool) (err error) {
 	m := p.fixed
 	p.versionAt, p.copied, p.stuck = p.now, p.learned, false
 	if p.learner != nil {
-		if m, err = p.learner.version(); err != nil {
+		if m, err = p.learner.freezeModel(); err != nil {
 			return err
 		}
 	}

@@ -81,7 +81,7 @@ func (c *cluster) write(name, content string) {
 	must(c.t, c.store.WriteAll(c.t.Context(), name, []byte(content), nil))
 }
 
-func (c *cluster) take(to *blob.Bucket) backup.Taken {
+func (c *cluster) take(to *blob.Bucket) backup.TakeResult {
 	c.t.Helper()
 	taken, err := backup.Take(c.t.Context(), backup.Source{Stream: c.nc, Store: c.store, Records: records, Cluster: "c"}, to)
 	must(c.t, err)
@@ -105,7 +105,7 @@ func TestBackup(t *testing.T) {
 	if first := c.take(to); first.Number != 1 || first.Messages != 2 || first.Blobs != 2 {
 		t.Fatalf("%+v", first)
 	}
-	one, err := backup.At(ctx, to, time.Time{})
+	one, err := backup.NewestAsOf(ctx, to, time.Time{})
 	must(t, err)
 	retry.Sleep(ctx, 5*time.Millisecond) // backup times have millisecond resolution
 	between := time.Now()
@@ -122,7 +122,7 @@ func TestBackup(t *testing.T) {
 	if _, err := backup.Take(ctx, backup.Source{Stream: c.nc, Store: own, Records: records, Cluster: "d"}, to); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("another cluster in the same place: %v", err)
 	}
-	if _, err := backup.At(ctx, to, one.At.Add(-time.Hour)); !errors.Is(err, tidemill.ErrInvalid) {
+	if _, err := backup.NewestAsOf(ctx, to, one.At.Add(-time.Hour)); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("a time before the first: %v", err)
 	}
 
@@ -131,7 +131,7 @@ func TestBackup(t *testing.T) {
 		rows  int64
 		label string
 	}{{between, 3, "first"}, {time.Time{}, 4, "second"}} {
-		cut, err := backup.At(ctx, to, want.at)
+		cut, err := backup.NewestAsOf(ctx, to, want.at)
 		must(t, err)
 		dir, store := filepath.Join(t.TempDir(), "stream"), memblob.OpenBucket(nil)
 		defer store.Close()
@@ -190,7 +190,7 @@ func TestBackupWhileRowsCome(t *testing.T) {
 		info, err := top.Info(t.Context())
 		must(t, err)
 		c.take(to)
-		cut, err := backup.At(t.Context(), to, time.Time{})
+		cut, err := backup.NewestAsOf(t.Context(), to, time.Time{})
 		must(t, err)
 		s := cut.Streams[0]
 		if int64(s.Next-s.First) < info.Next[0] || s.Segments[len(s.Segments)-1].Next < s.Next {
@@ -199,7 +199,7 @@ func TestBackupWhileRowsCome(t *testing.T) {
 	}
 	stop()
 	<-done
-	cut, err := backup.At(t.Context(), to, time.Time{})
+	cut, err := backup.NewestAsOf(t.Context(), to, time.Time{})
 	must(t, err)
 	store := memblob.OpenBucket(nil)
 	defer store.Close()
@@ -225,7 +225,7 @@ func TestBackupAfterHistoryChanged(t *testing.T) {
 		c := open(t, d, own)
 		c.add("", make([]int64, rows[i]-1)...)
 		c.take(to)
-		cut, err := backup.At(t.Context(), to, time.Time{})
+		cut, err := backup.NewestAsOf(t.Context(), to, time.Time{})
 		must(t, err)
 		cuts = append(cuts, cut)
 	}
@@ -249,10 +249,10 @@ func TestDamagedBackups(t *testing.T) {
 	c := open(t, t.TempDir(), own)
 	c.add("", 1, 2, 3)
 	c.write("label.json", "some text")
-	restore := func(from *blob.Bucket, at time.Time) (backup.Restored, error) {
-		cut, err := backup.At(ctx, from, at)
+	restore := func(from *blob.Bucket, at time.Time) (backup.RestoreResult, error) {
+		cut, err := backup.NewestAsOf(ctx, from, at)
 		if err != nil {
-			return backup.Restored{}, err
+			return backup.RestoreResult{}, err
 		}
 		store := memblob.OpenBucket(nil)
 		defer store.Close()
@@ -306,7 +306,7 @@ func TestRestoreIntoServer(t *testing.T) {
 	c := open(t, t.TempDir(), own)
 	c.add("", 1, 2, 3)
 	c.take(to)
-	cut, err := backup.At(ctx, to, time.Time{})
+	cut, err := backup.NewestAsOf(ctx, to, time.Time{})
 	must(t, err)
 	server := open(t, t.TempDir(), store)
 	target := backup.Target{Server: server.nc, Store: store, Records: records}

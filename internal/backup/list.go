@@ -50,7 +50,7 @@ func List(ctx context.Context, b *blob.Bucket, opts ListOptions) ([]Summary, err
 	if err != nil {
 		return nil, err
 	}
-	v := verifier{b: b, progress: opts.Progress, blobs: map[string]error{}, pieces: map[piece]pieceResult{}}
+	v := verifier{b: b, progress: opts.Progress, blobs: map[string]error{}, pieces: map[segmentRange]pieceResult{}}
 	var out []Summary
 	for _, n := range numbers {
 		if opts.Only != 0 && n != opts.Only {
@@ -69,15 +69,15 @@ func List(ctx context.Context, b *blob.Bucket, opts ListOptions) ([]Summary, err
 				s.Files, s.Bytes = s.Files+1, s.Bytes+sizes[name]
 			}
 			if s.Damage = c.missingFiles(sizes); opts.Verify && len(s.Damage) == 0 {
-				s.Verified = !slices.ContainsFunc(slices.Collect(maps.Values(c.Store)), func(f Blob) bool { return f.Sum == "" })
-				s.Damage, err = v.cut(ctx, c)
+				s.Verified = !slices.ContainsFunc(slices.Collect(maps.Values(c.Store)), func(f StoreFile) bool { return f.Sum == "" })
+				s.Damage, err = v.verifyBackup(ctx, c)
 			}
 		}
 		if err != nil {
 			return nil, err
 		}
 		if len(s.Damage) > 0 {
-			if there, err := b.Exists(ctx, cuts(b).Name(n)); err == nil && !there {
+			if there, err := b.Exists(ctx, manifestChain(b).Name(n)); err == nil && !there {
 				continue // the files are missing because the backup was just pruned
 			}
 			s.Verified = false
@@ -92,27 +92,27 @@ type verifier struct {
 	b        *blob.Bucket
 	progress func(file string)
 	blobs    map[string]error
-	pieces   map[piece]pieceResult
+	pieces   map[segmentRange]pieceResult
 }
 
 type pieceResult struct {
-	rows span
+	rows offsetRange
 	err  error
 }
 
-// cut verifies the backup c, and returns one message for each reason why it cannot be restored.
-func (v *verifier) cut(ctx context.Context, c *Cut) (damage []string, err error) {
+// verifyBackup verifies the backup c, and returns one message for each reason why it cannot be restored.
+func (v *verifier) verifyBackup(ctx context.Context, c *Cut) (damage []string, err error) {
 	var results []error
 	for _, name := range slices.Sorted(maps.Keys(c.Store)) {
-		results = append(results, v.blob(ctx, name, c.Store[name]))
+		results = append(results, v.verifyStoreFile(ctx, name, c.Store[name]))
 	}
-	spans := map[string]span{}
+	spans := map[string]offsetRange{}
 	for _, s := range c.Streams {
 		results = append(results, s.checkEnd())
-		var rows span
-		for p := range s.pieces() {
-			r := v.piece(ctx, p)
-			rows, results = rows.then(r.rows), append(results, r.err)
+		var rows offsetRange
+		for p := range s.segmentRanges() {
+			r := v.verifySegmentRange(ctx, p)
+			rows, results = rows.concat(r.rows), append(results, r.err)
 		}
 		spans[s.Config.Name] = rows
 	}
@@ -132,11 +132,11 @@ func (v *verifier) cut(ctx context.Context, c *Cut) (damage []string, err error)
 	return missingRows(ctx, v.b, c, spans)
 }
 
-func (v *verifier) blob(ctx context.Context, name string, f Blob) error {
-	file := f.name(name)
+func (v *verifier) verifyStoreFile(ctx context.Context, name string, f StoreFile) error {
+	file := f.backupPath(name)
 	err, ok := v.blobs[file]
 	if !ok {
-		v.reading(file)
+		v.reportProgress(file)
 		err = readBlob(ctx, v.b, name, f, func(in io.Reader) error {
 			_, err := io.Copy(io.Discard, in)
 			return snapshot.StoreError("read", file, err)
@@ -146,17 +146,17 @@ func (v *verifier) blob(ctx context.Context, name string, f Blob) error {
 	return err
 }
 
-func (v *verifier) piece(ctx context.Context, p piece) pieceResult {
+func (v *verifier) verifySegmentRange(ctx context.Context, p segmentRange) pieceResult {
 	r, ok := v.pieces[p]
 	if !ok {
-		v.reading(p.Name)
+		v.reportProgress(p.Name)
 		r.rows, r.err = p.read(ctx, v.b, func(message) error { return nil })
 		v.pieces[p] = r
 	}
 	return r
 }
 
-func (v *verifier) reading(file string) {
+func (v *verifier) reportProgress(file string) {
 	if v.progress != nil {
 		v.progress(file)
 	}
@@ -176,8 +176,8 @@ func (c *Cut) missingFiles(sizes map[string]int64) []string {
 	return out
 }
 
-// Holds reports whether b is the destination of backups, even if none of them has completed.
-func Holds(ctx context.Context, b *blob.Bucket) (bool, error) {
+// IsDestination reports whether b is the destination of backups, even if none of them has completed.
+func IsDestination(ctx context.Context, b *blob.Bucket) (bool, error) {
 	for _, prefix := range append([]string{cutPrefix}, dataPrefixes...) {
 		if _, err := b.List(&blob.ListOptions{Prefix: prefix}).Next(ctx); err == nil {
 			return true, nil

@@ -21,8 +21,8 @@ type Keep struct {
 	Since time.Time // backups from this time on are kept; the zero time keeps none
 }
 
-// Pruned counts the backups and files that Prune deleted.
-type Pruned struct {
+// PruneResult counts the backups and files that Prune deleted.
+type PruneResult struct {
 	Backups int   `json:"backups"`
 	Files   int   `json:"files"`
 	Bytes   int64 `json:"bytes"`
@@ -35,7 +35,7 @@ type Pruned struct {
 // A new backup may be taken at the same time. It shares files only with the newest intact backup, which is kept. Its
 // own files carry a number above those of all existing backups, so Prune ignores them. If another backup commits that
 // number first, the running backup fails.
-func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p Pruned, err error) {
+func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p PruneResult, err error) {
 	numbers, err := cutNumbers(ctx, b)
 	if err != nil {
 		return p, err
@@ -70,10 +70,10 @@ func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p Pruned, err error)
 		p.Kept = int(numbers[len(numbers)-1]-n) + 1
 	}
 	if complete == 0 {
-		return Pruned{}, fmt.Errorf("every backup here is %w, so nothing was deleted: take a new backup first", tidemill.ErrCorrupt)
+		return PruneResult{}, fmt.Errorf("every backup here is %w, so nothing was deleted: take a new backup first", tidemill.ErrCorrupt)
 	}
 	for _, n := range numbers[:len(numbers)-p.Kept] { // delete the oldest first, so that the numbers never have a gap
-		if err := remove(ctx, b, cuts(b).Name(n)); err != nil {
+		if err := remove(ctx, b, manifestChain(b).Name(n)); err != nil {
 			return p, err
 		}
 		p.Backups++

@@ -53,7 +53,7 @@ func TestPruneDuringBackups(t *testing.T) {
 	if p.Kept != 1 {
 		t.Errorf("%+v", p)
 	}
-	cut, err := backup.At(t.Context(), to, time.Time{})
+	cut, err := backup.NewestAsOf(t.Context(), to, time.Time{})
 	must(t, err)
 	dir, store := t.TempDir(), memblob.OpenBucket(nil)
 	defer store.Close()

@@ -30,8 +30,8 @@ func openFile(ctx context.Context, b *blob.Bucket, name string) (*blob.Reader, e
 }
 
 // readBlob passes a backed-up store file to read, which must consume all of it, and then verifies its checksum.
-func readBlob(ctx context.Context, b *blob.Bucket, name string, f Blob, read func(io.Reader) error) error {
-	file := f.name(name)
+func readBlob(ctx context.Context, b *blob.Bucket, name string, f StoreFile, read func(io.Reader) error) error {
+	file := f.backupPath(name)
 	in, err := openFile(ctx, b, file)
 	if err != nil {
 		return err
@@ -42,25 +42,25 @@ func readBlob(ctx context.Context, b *blob.Bucket, name string, f Blob, read fun
 		return err
 	}
 	if f.Sum != "" && checksum(h) != f.Sum {
-		return damaged(file, errors.New("its checksum does not match"))
+		return corruptFileError(file, errors.New("its checksum does not match"))
 	}
 	return nil
 }
 
 func checksum(h *xxh3.Hasher) string { return fmt.Sprintf("%016x", h.Sum64()) }
 
-// piece is the part of a segment file that one backup needs: the messages with sequence numbers [from, to).
-type piece struct {
+// segmentRange is the part of a segment file that one backup needs: the messages with sequence numbers [from, to).
+type segmentRange struct {
 	Segment
 	from, to uint64
 }
 
-// pieces returns the partition's segments in order.
-func (s *Stream) pieces() iter.Seq[piece] {
-	return func(yield func(piece) bool) {
+// segmentRanges returns the partition's segments in order.
+func (s *Stream) segmentRanges() iter.Seq[segmentRange] {
+	return func(yield func(segmentRange) bool) {
 		from := max(s.First, 1)
 		for _, g := range s.Segments {
-			if !yield(piece{g, from, min(g.Next, s.Next)}) {
+			if !yield(segmentRange{g, from, min(g.Next, s.Next)}) {
 				return
 			}
 			from = g.Next
@@ -82,7 +82,7 @@ func (s *Stream) checkEnd() error {
 
 // read calls f with each message of the piece, and returns the span of rows in them. Messages that the cluster itself
 // had lost do not count as a gap, because jobs skip their rows both before and after a restore.
-func (p piece) read(ctx context.Context, b *blob.Bucket, f func(message) error) (rows span, err error) {
+func (p segmentRange) read(ctx context.Context, b *blob.Bucket, f func(message) error) (rows offsetRange, err error) {
 	in, err := openFile(ctx, b, p.Name)
 	if err != nil {
 		return rows, err
@@ -94,18 +94,18 @@ func (p piece) read(ctx context.Context, b *blob.Bucket, f func(message) error) 
 			return nil
 		}
 		if m.seq < next {
-			return damaged(p.Name, fmt.Errorf("message %d follows message %d", m.seq, next-1))
+			return corruptFileError(p.Name, fmt.Errorf("message %d follows message %d", m.seq, next-1))
 		}
-		at := spanOf(m.data)
+		at := offsetRangeOf(m.data)
 		at.afterGap = m.seq > next && next < p.to && p.Lost == 0
 		next = m.seq + 1
 		if m.seq >= p.to {
 			if at.afterGap {
-				rows = span{first: at.first, next: at.first, known: at.known, afterGap: true}
+				rows = offsetRange{first: at.first, next: at.first, known: at.known, afterGap: true}
 			}
 			return nil
 		}
-		rows = rows.then(at)
+		rows = rows.concat(at)
 		return f(m)
 	})
 	return rows, err

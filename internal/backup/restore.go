@@ -39,8 +39,8 @@ type Target struct {
 	AllowMissingRows bool
 }
 
-// Restored counts the data that a restore wrote.
-type Restored struct {
+// RestoreResult counts the data that a restore wrote.
+type RestoreResult struct {
 	Blobs    int   `json:"blobs"`
 	Messages int64 `json:"messages"`
 	Bytes    int64 `json:"bytes"`
@@ -58,7 +58,7 @@ const (
 
 // Restore restores the backup c from the given bucket, which it does not modify. If it fails or is killed, nodes
 // refuse to start on the target, and Restore can be run again.
-func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to Target) (r Restored, err error) {
+func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to Target) (r RestoreResult, err error) {
 	if err := checkStore(ctx, to.Store); err != nil {
 		return r, err
 	}
@@ -83,7 +83,7 @@ type restorer struct {
 	from *blob.Bucket
 	c    *Cut
 	to   Target
-	r    *Restored
+	r    *RestoreResult
 
 	js       jetstream.JetStream
 	records  *natskv.Store
@@ -104,16 +104,16 @@ func (w *restorer) restore(ctx context.Context, nc *nats.Conn) (err error) {
 	if err := w.begin(ctx); err != nil {
 		return err
 	}
-	if err := w.store(ctx); err != nil {
+	if err := w.restoreStore(ctx); err != nil {
 		return err
 	}
-	if err := w.buckets(ctx, nc); err != nil {
+	if err := w.restoreKVBuckets(ctx, nc); err != nil {
 		return err
 	}
-	spans := map[string]span{}
+	spans := map[string]offsetRange{}
 	for i := range w.c.Streams {
 		s := &w.c.Streams[i]
-		if spans[s.Config.Name], err = w.log(ctx, s); err != nil {
+		if spans[s.Config.Name], err = w.restorePartition(ctx, s); err != nil {
 			return fmt.Errorf("restore %s: %w", s.Config.Name, err)
 		}
 	}
@@ -128,14 +128,14 @@ func (w *restorer) restore(ctx context.Context, nc *nats.Conn) (err error) {
 
 // begin marks the stream and the store as being restored, and deletes the remains of an earlier attempt.
 func (w *restorer) begin(ctx context.Context) error {
-	mark, err := Marker()
+	mark, err := RestoreMarker()
 	if err != nil {
 		return err
 	}
 	if err := w.setRecord(ctx, ClusterKey, mark); err != nil {
 		return err
 	}
-	old, _, err := entries(ctx, w.js, w.to.Records)
+	old, _, err := readKVBucket(ctx, w.js, w.to.Records)
 	if err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (w *restorer) begin(ctx context.Context) error {
 // commit completes the restore. It replaces the markers of an incomplete restore with the cluster's name.
 func (w *restorer) commit(ctx context.Context) (err error) {
 	if f, ok := w.c.Store[ClusterFile]; ok {
-		err = w.blob(ctx, ClusterFile, f)
+		err = w.restoreStoreFile(ctx, ClusterFile, f)
 	} else {
 		err = remove(ctx, w.to.Store, ClusterFile)
 	}
@@ -179,21 +179,21 @@ func (w *restorer) setRecord(ctx context.Context, key string, value []byte) erro
 	return err
 }
 
-// store restores the files of the object store, except the file with the cluster's name.
-func (w *restorer) store(ctx context.Context) error {
+// restoreStore restores the files of the object store, except the file with the cluster's name.
+func (w *restorer) restoreStore(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(filesAtOnce)
 	for name, f := range w.c.Store {
 		if name != ClusterFile {
-			g.Go(func() error { return w.blob(ctx, name, f) })
+			g.Go(func() error { return w.restoreStoreFile(ctx, name, f) })
 		}
 		w.r.Blobs, w.r.Bytes = w.r.Blobs+1, w.r.Bytes+f.Size
 	}
 	return g.Wait()
 }
 
-// blob restores one file of the object store. A damaged file is not stored.
-func (w *restorer) blob(ctx context.Context, name string, f Blob) error {
+// restoreStoreFile restores one file of the object store. A damaged file is not stored.
+func (w *restorer) restoreStoreFile(ctx context.Context, name string, f StoreFile) error {
 	kind := "application/octet-stream"
 	if strings.HasSuffix(name, ".json") {
 		kind = "application/json"
@@ -216,8 +216,8 @@ func (w *restorer) blob(ctx context.Context, name string, f Blob) error {
 	return snapshot.StoreError("write", name, out.Close())
 }
 
-// buckets restores the key-value buckets: the topics' entries, and all records except the cluster's name.
-func (w *restorer) buckets(ctx context.Context, nc *nats.Conn) error {
+// restoreKVBuckets restores the key-value buckets: the topics' entries, and all records except the cluster's name.
+func (w *restorer) restoreKVBuckets(ctx context.Context, nc *nats.Conn) error {
 	for _, key := range slices.Sorted(maps.Keys(w.c.Records)) {
 		if key == ClusterKey || isBucketKey(key) {
 			continue
@@ -246,8 +246,8 @@ func (w *restorer) buckets(ctx context.Context, nc *nats.Conn) error {
 	return nil
 }
 
-// log recreates a partition's stream with the original sequence numbers, and returns the span of rows in it.
-func (w *restorer) log(ctx context.Context, s *Stream) (rows span, err error) {
+// restorePartition recreates a partition's stream with the original sequence numbers, and returns the span of rows in it.
+func (w *restorer) restorePartition(ctx context.Context, s *Stream) (rows offsetRange, err error) {
 	if err := s.checkEnd(); err != nil {
 		return rows, err
 	}
@@ -263,7 +263,7 @@ func (w *restorer) log(ctx context.Context, s *Stream) (rows span, err error) {
 		return rows, err
 	}
 	out := &publisher{js: w.js, stream: stream, next: cfg.FirstSeq}
-	for p := range s.pieces() {
+	for p := range s.segmentRanges() {
 		more, err := p.read(ctx, w.from, func(m message) error {
 			w.r.Messages, w.r.Bytes = w.r.Messages+1, w.r.Bytes+int64(len(m.write)+len(m.data))
 			return out.publish(ctx, m)
@@ -271,7 +271,7 @@ func (w *restorer) log(ctx context.Context, s *Stream) (rows span, err error) {
 		if err != nil {
 			return rows, err
 		}
-		rows = rows.then(more)
+		rows = rows.concat(more)
 	}
 	if err := out.skipTo(ctx, s.Next); err != nil {
 		return rows, err

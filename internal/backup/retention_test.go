@@ -61,7 +61,7 @@ func TestBackupDuringRetention(t *testing.T) {
 	c := open(t, t.TempDir(), own)
 	c.add("", 1)
 	c.take(to)
-	cut, err := backup.At(t.Context(), to, time.Time{})
+	cut, err := backup.NewestAsOf(t.Context(), to, time.Time{})
 	must(t, err)
 	if got := slices.Sorted(maps.Keys(cut.Store)); !slices.Equal(got, chain[2:]) {
 		t.Errorf("the backup has %v", got)

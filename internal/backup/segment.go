@@ -78,16 +78,16 @@ func readSegment(r io.Reader, g Segment, f func(message) error) error {
 		if _, err := io.ReadFull(in, head[:]); errors.Is(err, io.EOF) && next == g.Next {
 			return nil
 		} else if err != nil {
-			return damaged(g.Name, err)
+			return corruptFileError(g.Name, err)
 		}
 		m := message{seq: binary.LittleEndian.Uint64(head[0:]), at: time.Unix(0, int64(binary.LittleEndian.Uint64(head[8:])))}
 		subject, size := int(binary.LittleEndian.Uint16(head[16:])), int(binary.LittleEndian.Uint32(head[18:]))
 		if size > maxData {
-			return damaged(g.Name, fmt.Errorf("a message has an impossible size of %d bytes", size))
+			return corruptFileError(g.Name, fmt.Errorf("a message has an impossible size of %d bytes", size))
 		}
 		b := make([]byte, subject+size)
 		if _, err := io.ReadFull(in, b); err != nil {
-			return damaged(g.Name, err)
+			return corruptFileError(g.Name, err)
 		}
 		m.subject, m.data, next = string(b[:subject]), b[subject:], m.seq+1
 		if m.seq == headerSeq {
@@ -103,7 +103,7 @@ func readSegment(r io.Reader, g Segment, f func(message) error) error {
 	}
 }
 
-// damaged returns the error for a corrupt file in the backup.
-func damaged(name string, why error) error {
+// corruptFileError returns the error for a corrupt file in the backup.
+func corruptFileError(name string, why error) error {
 	return fmt.Errorf("file %s of the backup is %w (%w): restore an earlier time, or delete the file so that the next backup copies it again", name, tidemill.ErrCorrupt, why)
 }

@@ -33,22 +33,22 @@ func TestStampsSurvive(t *testing.T) {
 	_, err = source.AppendWrite(ctx, top, 0, rec, "", w)
 	must(t, err)
 	c.add("", 6, 7, 8)
-	want := sourcetest.Stamps(ctx, t, top, 0, 0, 10)
-	if !slices.Equal(want[2:5], sourcetest.StampsOf(w)) {
+	want := sourcetest.ReadStamps(ctx, t, top, 0, 0, 10)
+	if !slices.Equal(want[2:5], sourcetest.ExpectedStamps(w)) {
 		t.Fatalf("before the backup: %v", want)
 	}
 	for i := range 2 {
 		to, dir := memblob.OpenBucket(nil), filepath.Join(t.TempDir(), "stream")
 		defer to.Close()
 		c.take(to)
-		cut, err := backup.At(ctx, to, time.Time{})
+		cut, err := backup.NewestAsOf(ctx, to, time.Time{})
 		must(t, err)
 		_, err = backup.Restore(ctx, to, cut, backup.Target{Stream: dir, Store: store, Records: records})
 		must(t, err)
 		c = open(t, dir, store)
 		top, err := c.rows.Open(ctx, "t")
 		must(t, err)
-		if got := sourcetest.Stamps(ctx, t, top, 0, 0, 10); !slices.Equal(got, want) {
+		if got := sourcetest.ReadStamps(ctx, t, top, 0, 0, 10); !slices.Equal(got, want) {
 			t.Errorf("after restore %d: got %v, want %v", i+1, got, want)
 		}
 	}

@@ -33,8 +33,8 @@ type Source struct {
 	Place string
 }
 
-// Taken describes a new backup and the amount of data copied for it.
-type Taken struct {
+// TakeResult describes a new backup and the amount of data copied for it.
+type TakeResult struct {
 	Number   int64     `json:"number"`
 	At       time.Time `json:"at"`
 	Blobs    int       `json:"blobs"`    // number of store files copied
@@ -71,8 +71,8 @@ var errChanged = errors.New("the stream changed")
 //
 // If the cluster itself lacks rows that a job or pipe needs, the backup is still added, and the error wraps
 // tidemill.ErrCorrupt.
-func Take(ctx context.Context, from Source, to *blob.Bucket) (t Taken, err error) {
-	number, was, err := base(ctx, to)
+func Take(ctx context.Context, from Source, to *blob.Bucket) (t TakeResult, err error) {
+	number, was, err := nextNumberAndBase(ctx, to)
 	if err != nil {
 		return t, err
 	}
@@ -89,14 +89,14 @@ func Take(ctx context.Context, from Source, to *blob.Bucket) (t Taken, err error
 	}
 	defer topics.Close()
 	c := &Cut{Format: format, Number: number, Cluster: from.Cluster}
-	k := &taker{js: js, from: from, to: to, c: c, previous: was, t: &t, folder: newFolder(number), hold: newHold(topics, from.Place)}
+	k := &backupWriter{js: js, from: from, to: to, c: c, previous: was, t: &t, folder: newFolder(number), hold: newHold(topics, from.Place)}
 	if err := k.hold.holdAll(ctx); err != nil { // the credentials may be read-only, or the disk full
 		t.NotHeld = err.Error()
 	} else {
 		defer k.hold.renew(ctx)()
 	}
 	for try := 1; ; try++ {
-		if err = k.copy(ctx); err == nil {
+		if err = k.copyCluster(ctx); err == nil {
 			break
 		}
 		if !errors.Is(err, errChanged) {
@@ -118,7 +118,7 @@ func Take(ctx context.Context, from Source, to *blob.Bucket) (t Taken, err error
 		return t, err
 	}
 	t.Number, t.At = c.Number, c.At
-	if err := cuts(to).Append(ctx, c.Number, record); errors.Is(err, tidemill.ErrExists) {
+	if err := manifestChain(to).Append(ctx, c.Number, record); errors.Is(err, tidemill.ErrExists) {
 		return t, fmt.Errorf("another backup to the same place finished first; try again: %w", tidemill.ErrConflict)
 	} else if err != nil {
 		return t, err
@@ -130,46 +130,46 @@ func Take(ctx context.Context, from Source, to *blob.Bucket) (t Taken, err error
 	return t, nil
 }
 
-// taker holds the state of one call to Take.
-type taker struct {
+// backupWriter holds the state of one call to Take.
+type backupWriter struct {
 	js       jetstream.JetStream
 	from     Source
 	to       *blob.Bucket
 	c        *Cut
 	previous *Cut
-	t        *Taken
+	t        *TakeResult
 	folder   int64 // number of the folder for this run's files; see newFolder
-	hold     *hold
-	spans    map[string]span // range of row offsets in the new backup, by stream name
+	hold     *retentionHold
+	spans    map[string]offsetRange // range of row offsets in the new backup, by stream name
 
 	mu sync.Mutex // guards c.Store, c.Streams, spans and t while files are copied
 }
 
-// copy makes one attempt to copy the cluster's records, store files and rows. It returns errChanged if rows or topics
+// copyCluster makes one attempt to copy the cluster's records, store files and rows. It returns errChanged if rows or topics
 // were deleted meanwhile.
-func (k *taker) copy(ctx context.Context) error {
-	before, err := logs(ctx, k.js)
+func (k *backupWriter) copyCluster(ctx context.Context) error {
+	before, err := partitionStreams(ctx, k.js)
 	if err != nil {
 		return err
 	}
-	holds, _, err := entries(ctx, k.js, natsource.TopicsBucket)
+	holds, _, err := readKVBucket(ctx, k.js, natsource.TopicsBucket)
 	if err != nil {
 		return err
 	}
-	if k.c.Records, k.c.Epoch, err = entries(ctx, k.js, k.from.Records); err != nil {
+	if k.c.Records, k.c.Epoch, err = readKVBucket(ctx, k.js, k.from.Records); err != nil {
 		return err
 	}
-	if err := k.store(ctx); err != nil {
+	if err := k.copyStore(ctx); err != nil {
 		return err
 	}
 	k.c.At = time.Now().UTC().Truncate(time.Millisecond)
-	if k.c.Topics, _, err = entries(ctx, k.js, natsource.TopicsBucket); err != nil {
+	if k.c.Topics, _, err = readKVBucket(ctx, k.js, natsource.TopicsBucket); err != nil {
 		return err
 	}
 	k.c.Topics = k.c.Topics.WithHoldsOf(holds, func(holder string) bool {
 		return k.c.Records[wire.JobPrefix+holder] != nil || k.c.Records[wire.PipePrefix+holder] != nil
 	})
-	now, err := logs(ctx, k.js)
+	now, err := partitionStreams(ctx, k.js)
 	if err != nil {
 		return err
 	}
@@ -178,15 +178,15 @@ func (k *taker) copy(ctx context.Context) error {
 			return errChanged
 		}
 	}
-	k.c.Streams, k.spans = nil, map[string]span{}
+	k.c.Streams, k.spans = nil, map[string]offsetRange{}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(logsAtOnce)
 	for name, info := range now {
-		if !k.c.Topics.Owns(&info.Config) { // skip a stream whose topic was created after the backup's time
+		if !k.c.Topics.IsTopicStream(&info.Config) { // skip a stream whose topic was created after the backup's time
 			continue
 		}
 		g.Go(func() error {
-			s, rows, err := k.log(ctx, info)
+			s, rows, err := k.copyPartition(ctx, info)
 			if err != nil {
 				return err
 			}
@@ -200,8 +200,8 @@ func (k *taker) copy(ctx context.Context) error {
 	return g.Wait()
 }
 
-// entries returns the contents of a key-value bucket and their highest revision.
-func entries(ctx context.Context, js jetstream.JetStream, bucket string) (map[string][]byte, uint64, error) {
+// readKVBucket returns the contents of a key-value bucket and their highest revision.
+func readKVBucket(ctx context.Context, js jetstream.JetStream, bucket string) (map[string][]byte, uint64, error) {
 	kv, err := js.KeyValue(ctx, bucket)
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
 		return nil, 0, nil
@@ -231,8 +231,8 @@ func entries(ctx context.Context, js jetstream.JetStream, bucket string) (map[st
 	}
 }
 
-// logs returns the streams that hold partitions, keyed by stream name.
-func logs(ctx context.Context, js jetstream.JetStream) (map[string]*jetstream.StreamInfo, error) {
+// partitionStreams returns the streams that hold partitions, keyed by stream name.
+func partitionStreams(ctx context.Context, js jetstream.JetStream) (map[string]*jetstream.StreamInfo, error) {
 	out := map[string]*jetstream.StreamInfo{}
 	all := js.ListStreams(ctx, jetstream.WithStreamListSubject(natsource.Subjects))
 	for info := range all.Info() {
@@ -246,27 +246,27 @@ func logs(ctx context.Context, js jetstream.JetStream) (map[string]*jetstream.St
 	return out, nil
 }
 
-// store copies the object store's files that the previous backup lacks. It lists versions before the snapshots that
+// copyStore copies the object store's files that the previous backup lacks. It lists versions before the snapshots that
 // they were made from. A second pass adds the data files that appeared meanwhile, because the copied JSON records may
 // refer to them; it adds no new records.
-func (k *taker) store(ctx context.Context) error {
-	k.c.Store = map[string]Blob{}
+func (k *backupWriter) copyStore(ctx context.Context) error {
+	k.c.Store = map[string]StoreFile{}
 	for whole := true; ; {
-		listed := map[string]Blob{}
+		listed := map[string]StoreFile{}
 		for _, prefix := range []string{"models/", "jobs/", ""} {
-			if err := k.list(ctx, prefix, listed); err != nil {
+			if err := k.listStoreFiles(ctx, prefix, listed); err != nil {
 				return err
 			}
 		}
 		if whole { // drop what was deleted since an earlier pass, which could leave a gap in a chain of records
-			maps.DeleteFunc(k.c.Store, func(name string, _ Blob) bool { _, ok := listed[name]; return !ok })
+			maps.DeleteFunc(k.c.Store, func(name string, _ StoreFile) bool { _, ok := listed[name]; return !ok })
 		}
 		fresh := maps.Clone(listed)
-		maps.DeleteFunc(fresh, func(name string, b Blob) bool {
+		maps.DeleteFunc(fresh, func(name string, b StoreFile) bool {
 			had, ok := k.c.Store[name]
 			return ok && had.Size == b.Size && had.Time == b.Time || !whole && strings.HasSuffix(name, ".json")
 		})
-		gone, err := k.blobs(ctx, fresh)
+		gone, err := k.copyStoreFiles(ctx, fresh)
 		if err != nil {
 			return err
 		}
@@ -278,19 +278,19 @@ func (k *taker) store(ctx context.Context) error {
 	}
 }
 
-func (k *taker) list(ctx context.Context, prefix string, into map[string]Blob) error {
+func (k *backupWriter) listStoreFiles(ctx context.Context, prefix string, into map[string]StoreFile) error {
 	objects, listErr := k.from.Store.List(&blob.ListOptions{Prefix: prefix}).All(ctx)
 	for o := range objects {
 		if _, ok := into[o.Key]; !ok && !o.IsDir && (prefix != "" || !strings.HasPrefix(o.Key, "models/") && !strings.HasPrefix(o.Key, "jobs/")) {
-			into[o.Key] = Blob{Size: o.Size, Time: o.ModTime.UnixNano(), In: k.folder}
+			into[o.Key] = StoreFile{Size: o.Size, Time: o.ModTime.UnixNano(), In: k.folder}
 		}
 	}
 	return snapshot.StoreError("list", prefix, listErr())
 }
 
-// blobs copies each of the given files that the previous backup lacks. The result gone is true if any file was deleted
+// copyStoreFiles copies each of the given files that the previous backup lacks. The result gone is true if any file was deleted
 // after it was listed.
-func (k *taker) blobs(ctx context.Context, all map[string]Blob) (gone bool, err error) {
+func (k *backupWriter) copyStoreFiles(ctx context.Context, all map[string]StoreFile) (gone bool, err error) {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(filesAtOnce)
 	for name, b := range all {
@@ -299,7 +299,7 @@ func (k *taker) blobs(ctx context.Context, all map[string]Blob) (gone bool, err 
 			shared, found := ok && had.Size == b.Size && had.Time == b.Time, true
 			if !shared {
 				var err error
-				if found, err = k.blob(ctx, name, &b); err != nil {
+				if found, err = k.copyStoreFile(ctx, name, &b); err != nil {
 					return err
 				}
 			}
@@ -322,8 +322,8 @@ func (k *taker) blobs(ctx context.Context, all map[string]Blob) (gone bool, err 
 	return gone, err
 }
 
-// blob copies one file of the store, if it still exists, and stores its checksum and size in b.
-func (k *taker) blob(ctx context.Context, name string, b *Blob) (found bool, err error) {
+// copyStoreFile copies one file of the store, if it still exists, and stores its checksum and size in b.
+func (k *backupWriter) copyStoreFile(ctx context.Context, name string, b *StoreFile) (found bool, err error) {
 	in, err := k.from.Store.NewReader(ctx, name, nil)
 	if gcerrors.Code(err) == gcerrors.NotFound {
 		return false, nil
@@ -333,7 +333,7 @@ func (k *taker) blob(ctx context.Context, name string, b *Blob) (found bool, err
 	}
 	defer in.Close()
 	h := xxh3.New()
-	if err := k.to.Upload(ctx, b.name(name), io.TeeReader(in, h), &blob.WriterOptions{ContentType: "application/octet-stream"}); err != nil {
+	if err := k.to.Upload(ctx, b.backupPath(name), io.TeeReader(in, h), &blob.WriterOptions{ContentType: "application/octet-stream"}); err != nil {
 		return false, snapshot.StoreError("copy", name, err)
 	}
 	b.Sum, b.Size = checksum(h), in.Size() // the file may have been replaced since it was listed

@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Kinds of wire.Bound. The first three follow from the job and the cluster. The others are measured.
+// Kinds of wire.Bottleneck. The first three follow from the job and the cluster. The others are measured.
 const (
 	OneNode = "one_node" // architecture auto stays on one node
 	Lanes   = "lanes"    // some workers have no lane or partition
@@ -25,15 +25,15 @@ const (
 // keepsUpRounds is the number of full rounds by which a job may be behind its topic, and still count as keeping up.
 const keepsUpRounds = 4
 
-// Of returns the bounds of a running job. trained has the offset of each lane or partition, and behind the untrained
+// RateLimitsOf returns the bounds of a running job. trained has the offset of each lane or partition, and behind the untrained
 // rows of each partition, or nil if they are unknown. live may be nil.
-func Of(a *tidemill.Assignment, live *wire.JobLive, trained tidemill.Cut, behind []int64) (all []wire.Bound) {
+func RateLimitsOf(a *tidemill.Assignment, live *wire.JobLive, trained tidemill.Cut, behind []int64) (all []wire.Bottleneck) {
 	if a.State != tidemill.JobRunning || live == nil {
 		return nil
 	}
 	add := func(kind, what string) {
 		if what != "" {
-			all = append(all, wire.Bound{Kind: kind, What: what})
+			all = append(all, wire.Bottleneck{Kind: kind, What: what})
 		}
 	}
 	lags := tidemill.Cut(behind).Rows() > keepsUpRounds*order.RoundRows(&a.Spec.Train)
@@ -44,19 +44,19 @@ func Of(a *tidemill.Assignment, live *wire.JobLive, trained tidemill.Cut, behind
 			"To use them, choose another architecture.kind")
 	default:
 		add(Lanes, idleWorkers(a, live.Workers, live.MostWorkers))
-		add(Young, young(a, trained))
+		add(Young, describeSmallRounds(a, trained))
 	}
 	switch {
 	case lags:
-		add(slowest(a, live))
+		add(bottleneck(a, live))
 	case behind != nil:
 		add(Stream, "the stream: the job trains the rows as fast as they arrive")
 	}
 	return all
 }
 
-// owners returns the number of workers that own a lane or partition of the job.
-func owners(a *tidemill.Assignment) int {
+// countActiveWorkers returns the number of workers that own a lane or partition of the job.
+func countActiveWorkers(a *tidemill.Assignment) int {
 	members := map[string]bool{}
 	for _, o := range a.Partitions {
 		members[o.Member] = true
@@ -86,17 +86,17 @@ func moreLanes(a *tidemill.Assignment, workers int) string {
 	switch {
 	case s.Train.Order == tidemill.OrderOff:
 		return "Add partitions to the topic, or submit the job without train.order and with " + lanes
-	case !edition.TimeOrder.In(s.Rules), windowed.Needed(s) && !edition.SharedPages.In(s.Rules):
+	case !edition.TimeOrder.In(s.Rules), windowed.KeepsKeyState(s) && !edition.SharedPages.In(s.Rules):
 		lanes = fmt.Sprintf("rules: %d and %s", edition.SharedPages.Since(), lanes)
 	}
-	if windowed.Needed(s) && s.Train.Staleness != 0 {
+	if windowed.KeepsKeyState(s) && s.Train.Staleness != 0 {
 		lanes += ", and without train.staleness"
 	}
 	return "Submit it with " + lanes
 }
 
-// young describes a job whose rounds do not use all its lanes yet, and returns "" for any other.
-func young(a *tidemill.Assignment, trained tidemill.Cut) string {
+// describeSmallRounds describes a job whose rounds do not use all its lanes yet, and returns "" for any other.
+func describeSmallRounds(a *tidemill.Assignment, trained tidemill.Cut) string {
 	lanes := len(a.Lanes)
 	if lanes < 2 || len(trained) < lanes {
 		return ""
@@ -110,25 +110,25 @@ func young(a *tidemill.Assignment, trained tidemill.Cut) string {
 		order.LanesAt(&a.Spec, rows), lanes, grown-rows)
 }
 
-// slowest names the part of the cluster that takes the most time, for a job that is behind its topic. It goes by the
+// bottleneck names the part of the cluster that takes the most time, for a job that is behind its topic. It goes by the
 // worker that computes the most, because the others also wait for that one.
-func slowest(a *tidemill.Assignment, live *wire.JobLive) (kind, what string) {
-	var busiest wire.Spent
+func bottleneck(a *tidemill.Assignment, live *wire.JobLive) (kind, what string) {
+	var busiest wire.WorkerTimes
 	for _, s := range live.Spent {
-		if percent(s, s.Computing) > percent(busiest, busiest.Computing) || total(busiest) == 0 {
+		if percentOfTotal(s, s.Computing) > percentOfTotal(busiest, busiest.Computing) || totalTime(busiest) == 0 {
 			busiest = s
 		}
 	}
 	switch s := busiest; {
-	case total(s) == 0:
+	case totalTime(s) == 0:
 		return "", ""
 	case s.OnRows > s.Computing+s.OnServers:
 		return Stream, fmt.Sprintf("the stream: the workers wait for rows %d %% of the time. "+
-			"Give the nodes with the roles stream and trainer more cores or a faster network", percent(s, s.OnRows))
+			"Give the nodes with the roles stream and trainer more cores or a faster network", percentOfTotal(s, s.OnRows))
 	case s.OnServers > s.Computing:
-		return Servers, fmt.Sprintf("the servers: the workers wait for them %d %% of the time. %s", percent(s, s.OnServers), moreServers(a, live))
+		return Servers, fmt.Sprintf("the servers: the workers wait for them %d %% of the time. %s", percentOfTotal(s, s.OnServers), moreServers(a, live))
 	}
-	return Workers, fmt.Sprintf("the workers: the busiest computes %d %% of the time. %s", percent(busiest, busiest.Computing), moreWorkers(a, live))
+	return Workers, fmt.Sprintf("the workers: the busiest computes %d %% of the time. %s", percentOfTotal(busiest, busiest.Computing), moreWorkers(a, live))
 }
 
 func moreServers(a *tidemill.Assignment, live *wire.JobLive) string {
@@ -142,7 +142,7 @@ func moreServers(a *tidemill.Assignment, live *wire.JobLive) string {
 }
 
 func moreWorkers(a *tidemill.Assignment, live *wire.JobLive) string {
-	switch n := owners(a); {
+	switch n := countActiveWorkers(a); {
 	case live.OneNode:
 		return "Use a faster machine"
 	case n < len(a.Partitions):
@@ -152,6 +152,8 @@ func moreWorkers(a *tidemill.Assignment, live *wire.JobLive) string {
 	}
 }
 
-func total(s wire.Spent) time.Duration { return s.Computing + s.OnServers + s.OnRows }
+func totalTime(s wire.WorkerTimes) time.Duration { return s.Computing + s.OnServers + s.OnRows }
 
-func percent(s wire.Spent, part time.Duration) int { return int(100 * part / max(1, total(s))) }
+func percentOfTotal(s wire.WorkerTimes, part time.Duration) int {
+	return int(100 * part / max(1, totalTime(s)))
+}

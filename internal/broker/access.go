@@ -48,7 +48,7 @@ func (t AccessTLS) options() ([]nats.Option, error) {
 		if name == "" {
 			continue
 		}
-		if _, err := secret(name); err != nil {
+		if _, err := readSecret(name); err != nil {
 			return nil, err
 		}
 	}
@@ -61,9 +61,9 @@ func (t AccessTLS) options() ([]nats.Option, error) {
 	return opts, nil
 }
 
-// Address parses a comma-separated list of server addresses, each HOST:PORT or a URL. It returns the URLs without
+// ParseAddresses parses a comma-separated list of server addresses, each HOST:PORT or a URL. It returns the URLs without
 // credentials, so that they are safe to display, and a copy of a with the credentials from the URLs.
-func Address(addresses string, a Access) (string, Access, error) {
+func ParseAddresses(addresses string, a Access) (string, Access, error) {
 	const remedy = "give nats://HOST:4222, or several such URLs separated by commas; put a password with special characters into a file"
 	var clean []string
 	for i, s := range strings.Split(addresses, ",") {
@@ -124,7 +124,7 @@ func (a Access) authOptions() ([]nats.Option, error) {
 		if name == "" {
 			continue
 		}
-		if _, err := secret(name); err != nil {
+		if _, err := readSecret(name); err != nil {
 			return nil, err
 		}
 	}
@@ -145,8 +145,8 @@ func (a Access) authOptions() ([]nats.Option, error) {
 	return []nats.Option{nats.UserInfoHandler(func() (string, string) { return a.User, orSecret(a.Password, a.PasswordFile) })}, nil
 }
 
-// secret reads a secret from a file, without the trailing newline. An empty file is an error.
-func secret(name string) (string, error) {
+// readSecret reads a secret from a file, without the trailing newline. An empty file is an error.
+func readSecret(name string) (string, error) {
 	b, err := os.ReadFile(name)
 	if err != nil {
 		return "", &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("cannot read the stream's credentials file: %v", pathless(err)), Remedy: "check the file's path and permissions"}
@@ -164,15 +164,15 @@ func orSecret(given, file string) string {
 	if file == "" {
 		return given
 	}
-	s, err := secret(file)
+	s, err := readSecret(file)
 	if err != nil {
 		return given
 	}
 	return s
 }
 
-// absolute returns a copy of a with absolute file paths, so that commands run in another directory find the files.
-func (a Access) absolute() Access {
+// withAbsolutePaths returns a copy of a with absolute file paths, so that commands run in another directory find the files.
+func (a Access) withAbsolutePaths() Access {
 	for _, name := range []*string{&a.PasswordFile, &a.TokenFile, &a.NKeyFile, &a.Credentials, &a.TLS.CA, &a.TLS.Cert, &a.TLS.Key} {
 		if *name == "" {
 			continue
@@ -196,7 +196,7 @@ func WriteAccess(dir string, a Access) error {
 		}
 		return nil
 	}
-	b, err := json.MarshalIndent(a.absolute(), "", "  ")
+	b, err := json.MarshalIndent(a.withAbsolutePaths(), "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode the stream's credentials: %w", err)
 	}

@@ -161,7 +161,7 @@ func TestAccessTLS(t *testing.T) {
 
 // TestAddress checks that neither the returned URLs nor error messages contain secrets.
 func TestAddress(t *testing.T) {
-	shown, a, err := Address(" u:secret@h1:4222, nats://u:secret@h2:4222", Access{})
+	shown, a, err := ParseAddresses(" u:secret@h1:4222, nats://u:secret@h2:4222", Access{})
 	if err != nil || shown != "nats://h1:4222,nats://h2:4222" || a != (Access{User: "u", Password: "secret"}) {
 		t.Errorf("%q %+v %v", shown, a, err)
 	}
@@ -171,7 +171,7 @@ func TestAddress(t *testing.T) {
 	}{
 		{"", Access{}}, {",", Access{}}, {"nats://u:sec/ret@h:4222", Access{}}, {"u:secret@h1,v:secret@h2", Access{}}, {"u:secret@h1", Access{User: "v"}},
 	} {
-		if _, _, err := Address(c.addresses, c.a); !errors.Is(err, tidemill.ErrInvalid) || strings.Contains(err.Error(), "sec") {
+		if _, _, err := ParseAddresses(c.addresses, c.a); !errors.Is(err, tidemill.ErrInvalid) || strings.Contains(err.Error(), "sec") {
 			t.Errorf("%q: %v", c.addresses, err)
 		}
 	}

@@ -54,14 +54,14 @@ func Start(cfg Config) (*Broker, error) {
 		return nil, err
 	}
 	b.stopWatch = make(chan struct{})
-	b.Watchdog = watch(b.stopWatch, func() { _, _ = b.srv.Jsz(nil) }, func() bool {
+	b.Watchdog = startWatchdog(b.stopWatch, func() { _, _ = b.srv.Jsz(nil) }, func() bool {
 		free, _, ok := diskspace.Disk(cfg.Dir)
 		return ok && free < fullBytes
 	})
 	if err := b.reserveForRecords(); err != nil { // this fails if the disk is full
 		cfg.Logger.Warn("cannot reserve stream space for job records", "err", err)
 	}
-	if err := b.Bound(cfg.MaxStore); err != nil {
+	if err := b.SetStorageLimit(cfg.MaxStore); err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
 	return b, nil
@@ -70,7 +70,7 @@ func Start(cfg Config) (*Broker, error) {
 // start starts the server. It quarantines any store or streams that fail to open, and retries.
 func (b *Broker) start(host string, port int) error {
 	moved, err := quarantineBadMeta(b.cfg.Dir)
-	b.report(moved)
+	b.reportQuarantined(moved)
 	if err != nil {
 		return err
 	}
@@ -80,12 +80,12 @@ func (b *Broker) start(host string, port int) error {
 		if err != nil {
 			return err
 		}
-		srv, err := b.run(host, port)
+		srv, err := b.launchServer(host, port)
 		var store *storeError
 		switch {
 		case errors.As(err, &store) && attempt < attempts:
 			moved, qerr := quarantineStore(b.cfg.Dir, store.Error())
-			b.report(moved)
+			b.reportQuarantined(moved)
 			if qerr != nil {
 				return errors.Join(err, qerr)
 			}
@@ -93,7 +93,7 @@ func (b *Broker) start(host string, port int) error {
 		case err != nil:
 			return err
 		}
-		missing, lost, err := unopened(srv, b.cfg.Dir, before)
+		missing, lost, err := unopenedStreams(srv, b.cfg.Dir, before)
 		if err != nil {
 			stop(srv)
 			return err
@@ -111,14 +111,14 @@ func (b *Broker) start(host string, port int) error {
 			return fmt.Errorf("%d streams of the broker cannot be opened: %w", len(missing), tidemill.ErrCorrupt)
 		}
 		moved, err := quarantineStreams(b.cfg.Dir, missing, "the server did not open it")
-		b.report(moved)
+		b.reportQuarantined(moved)
 		if err != nil {
 			return err
 		}
 	}
 }
 
-func (b *Broker) report(moved []Quarantine) {
+func (b *Broker) reportQuarantined(moved []Quarantine) {
 	for _, q := range moved {
 		b.cfg.Logger.Error("damaged part of the broker's store moved aside; nothing was deleted",
 			"what", q.What, "to", q.Where, "why", q.Why)
@@ -132,7 +132,7 @@ type storeError struct{ reason string }
 func (e *storeError) Error() string { return "the store cannot be opened: " + e.reason }
 func (e *storeError) Unwrap() error { return tidemill.ErrCorrupt }
 
-func (b *Broker) run(host string, port int) (*server.Server, error) {
+func (b *Broker) launchServer(host string, port int) (*server.Server, error) {
 	opts := &server.Options{
 		ServerName: "tidemill",
 		DontListen: b.cfg.Listen == "",
@@ -151,7 +151,7 @@ func (b *Broker) run(host string, port int) (*server.Server, error) {
 		StoreDir:               b.cfg.Dir,
 		SyncAlways:             !b.cfg.Unsynced,
 		JetStreamMaxMemory:     b.cfg.MaxMemory,
-		JetStreamMaxStore:      unlimitedStore, // Broker.Bound sets the effective limit
+		JetStreamMaxStore:      unlimitedStore, // Broker.SetStorageLimit sets the effective limit
 	}
 	if b.cfg.Allow != nil {
 		opts.CustomClientAuthentication = &authenticator{b.cfg.Allow, b.cfg.Logger}
@@ -171,7 +171,7 @@ func (b *Broker) run(host string, port int) (*server.Server, error) {
 		select {
 		case reason := <-fatal:
 			stop(srv)
-			return nil, classify(reason, b.cfg.Listen)
+			return nil, fatalLineError(reason, b.cfg.Listen)
 		default:
 		}
 		if ready {
@@ -234,10 +234,10 @@ func (b *Broker) URL() string {
 	return b.srv.ClientURL()
 }
 
-// Broken blocks until the server hangs or fails to write to its store, and returns the error. It returns nil if ctx ends first.
+// AwaitFailure blocks until the server hangs or fails to write to its store, and returns the error. It returns nil if ctx ends first.
 // After such a failure the server rejects writes until it is restarted; only acknowledged data is on disk. The error
 // wraps tidemill.ErrFull if the disk is full, and tidemill.ErrUnavailable otherwise.
-func (b *Broker) Broken(ctx context.Context) error {
+func (b *Broker) AwaitFailure(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return nil

@@ -19,7 +19,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	goleak.VerifyTestMain(m)
 }
 
@@ -259,12 +259,12 @@ func TestBroken(t *testing.T) {
 		l.Errorf("a client went away")
 		done, cancel := context.WithCancel(t.Context())
 		cancel()
-		if err := b.Broken(done); err != nil {
+		if err := b.AwaitFailure(done); err != nil {
 			t.Errorf("nothing has happened yet: %v", err)
 		}
 		l.Errorf("%s", c.line)
 		l.Errorf("%s", c.line)
-		if err := b.Broken(t.Context()); !errors.Is(err, c.kind) {
+		if err := b.AwaitFailure(t.Context()); !errors.Is(err, c.kind) {
 			t.Errorf("%q: %v, want %v", c.line, err, c.kind)
 		}
 	}

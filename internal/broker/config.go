@@ -31,7 +31,7 @@ type Config struct {
 	// MaxMemory bounds memory-storage streams and buckets, in bytes; 0 means 64 MiB.
 	MaxMemory int64
 	// MaxStore limits the disk space of topics, in bytes; 0 means 8 GiB. Topics reserve parts of it as they grow. At
-	// the limit they reject new rows and keep their existing ones, but records can still be written. Broker.Bound
+	// the limit they reject new rows and keep their existing ones, but records can still be written. Broker.SetStorageLimit
 	// changes the limit.
 	MaxStore int64
 	// TLS, if set, is required for every connection from outside the process.

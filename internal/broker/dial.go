@@ -43,7 +43,7 @@ func Dial(ctx context.Context, url string, cfg DialConfig) (*nats.Conn, error) {
 	if wait <= 0 {
 		wait = defaultReconnectWait
 	}
-	url, access, err := Address(url, cfg.Access)
+	url, access, err := ParseAddresses(url, cfg.Access)
 	if err != nil {
 		return nil, err
 	}

@@ -20,11 +20,11 @@ type logger struct {
 	broken chan<- string // receives the first line about an unrecoverable write failure; capacity 1
 
 	mu     sync.Mutex
-	recent map[string]*repeats // recently logged lines, keyed by their text without client addresses; guarded by mu
+	recent map[string]*suppressedLine // recently logged lines, keyed by their text without client addresses; guarded by mu
 }
 
-// repeats records when a line was last logged, and how often it has been suppressed since.
-type repeats struct {
+// suppressedLine records when a line was last logged, and how often it has been suppressed since.
+type suppressedLine struct {
 	at         time.Time
 	suppressed int
 }
@@ -50,9 +50,9 @@ func (l *logger) throttle(s string) string {
 		return ""
 	}
 	if l.recent == nil || len(l.recent) >= maxTrackedLines {
-		l.recent = map[string]*repeats{}
+		l.recent = map[string]*suppressedLine{}
 	}
-	l.recent[key] = &repeats{at: now}
+	l.recent[key] = &suppressedLine{at: now}
 	if r != nil && r.suppressed > 0 {
 		s += fmt.Sprintf(" (repeated %d times since it was last logged)", r.suppressed)
 	}
@@ -66,15 +66,17 @@ func (l *logger) logThrottled(level slog.Level, s string) {
 	}
 }
 
-func (l *logger) Noticef(format string, v ...any) { l.log.Debug(line(format, v)) }
-func (l *logger) Warnf(format string, v ...any)   { l.logThrottled(slog.LevelWarn, line(format, v)) }
-func (l *logger) Debugf(format string, v ...any)  {}
-func (l *logger) Tracef(format string, v ...any)  {}
+func (l *logger) Noticef(format string, v ...any) { l.log.Debug(formatLogLine(format, v)) }
+func (l *logger) Warnf(format string, v ...any) {
+	l.logThrottled(slog.LevelWarn, formatLogLine(format, v))
+}
+func (l *logger) Debugf(format string, v ...any) {}
+func (l *logger) Tracef(format string, v ...any) {}
 
 // Errorf logs an error. If it is a write failure from which the server cannot recover, Errorf also sends it to
 // l.broken.
 func (l *logger) Errorf(format string, v ...any) {
-	s := line(format, v)
+	s := formatLogLine(format, v)
 	for _, sign := range []string{"Critical write error", "JetStream failed to store a msg", "will be DISABLED"} {
 		if strings.Contains(s, sign) {
 			select {
@@ -87,7 +89,7 @@ func (l *logger) Errorf(format string, v ...any) {
 }
 
 func (l *logger) Fatalf(format string, v ...any) {
-	s := line(format, v)
+	s := formatLogLine(format, v)
 	select {
 	case l.fatal <- s:
 	default:
@@ -95,13 +97,13 @@ func (l *logger) Fatalf(format string, v ...any) {
 	l.log.Error(s)
 }
 
-func line(format string, v []any) string {
+func formatLogLine(format string, v []any) string {
 	return "broker: " + strings.TrimSpace(fmt.Sprintf(format, v...))
 }
 
-// classify converts a fatal log line into an error: tidemill.ErrInvalid if the listen address is unusable, and a
+// fatalLineError converts a fatal log line into an error: tidemill.ErrInvalid if the listen address is unusable, and a
 // storeError otherwise.
-func classify(reason, listen string) error {
+func fatalLineError(reason, listen string) error {
 	if strings.Contains(reason, "listening on port") || strings.Contains(reason, "address already in use") {
 		return tidemill.Invalid("the broker cannot listen on %s", "free the port, or use port 0", listen)
 	}

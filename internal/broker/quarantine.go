@@ -143,14 +143,14 @@ func quarantineStreams(dir string, rels []string, why string) (moved []Quarantin
 	return moved, nil
 }
 
-type loss struct {
+type lostStream struct {
 	name            string
 	messages, bytes uint64
 }
 
-// unopened returns the streams that existed on disk before the server started but are not being served. It also returns
+// unopenedStreams returns the streams that existed on disk before the server started but are not being served. It also returns
 // the messages that the served streams have lost.
-func unopened(srv *server.Server, dir string, before map[string]bool) (missing []string, lost []loss, err error) {
+func unopenedStreams(srv *server.Server, dir string, before map[string]bool) (missing []string, lost []lostStream, err error) {
 	info, err := srv.Jsz(&server.JSzOptions{Accounts: true, Streams: true, Limit: 1 << 20})
 	if err != nil {
 		return nil, nil, fmt.Errorf("list the broker's streams: %w", err)
@@ -160,7 +160,7 @@ func unopened(srv *server.Server, dir string, before map[string]bool) (missing [
 		for _, s := range a.Streams {
 			served[a.Name+"/"+s.Name] = true
 			if l := s.State.Lost; l != nil && len(l.Msgs) > 0 {
-				lost = append(lost, loss{s.Name, uint64(len(l.Msgs)), l.Bytes})
+				lost = append(lost, lostStream{s.Name, uint64(len(l.Msgs)), l.Bytes})
 			}
 		}
 	}

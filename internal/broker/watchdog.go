@@ -26,9 +26,9 @@ type Watchdog struct {
 	err     error
 }
 
-// watch starts a Watchdog, which runs until stop is closed. ask must take the locks of all stores. full reports whether
+// startWatchdog starts a Watchdog, which runs until stop is closed. ask must take the locks of all stores. full reports whether
 // the disk is full.
-func watch(stop <-chan struct{}, ask func(), full func() bool) *Watchdog {
+func startWatchdog(stop <-chan struct{}, ask func(), full func() bool) *Watchdog {
 	w := &Watchdog{hung: make(chan struct{})}
 	go func() {
 		tick := time.NewTicker(watchTick)
@@ -87,16 +87,16 @@ func inBackground(f func()) chan struct{} {
 	return done
 }
 
-// Stalled returns an error while the server has not answered for some seconds.
-func (w *Watchdog) Stalled() error {
+// CheckStalled returns an error while the server has not answered for some seconds.
+func (w *Watchdog) CheckStalled() error {
 	if w == nil || !w.stalled.Load() {
 		return nil
 	}
 	return fmt.Errorf("the embedded NATS server does not answer: %w", tidemill.ErrUnavailable)
 }
 
-// Hung returns an error once the server is taken to be deadlocked.
-func (w *Watchdog) Hung() error {
+// CheckDeadlocked returns an error once the server is taken to be deadlocked.
+func (w *Watchdog) CheckDeadlocked() error {
 	if w == nil {
 		return nil
 	}

@@ -33,18 +33,18 @@ func TestWatchdog(t *testing.T) {
 					}
 				}
 			}
-			w := watch(stop, ask, func() bool { return c.full && time.Since(began).Abs() < 2*time.Second })
+			w := startWatchdog(stop, ask, func() bool { return c.full && time.Since(began).Abs() < 2*time.Second })
 			retry.Sleep(t.Context(), time.Until(began))
-			if err := cmp.Or(w.Stalled(), w.Hung()); err != nil {
+			if err := cmp.Or(w.CheckStalled(), w.CheckDeadlocked()); err != nil {
 				t.Fatalf("%s: while the server answers: %v", name, err)
 			}
 			retry.Sleep(t.Context(), 9500*time.Millisecond)
-			if stalled := w.Stalled() != nil; stalled != (c.silence >= 10*time.Second) {
+			if stalled := w.CheckStalled() != nil; stalled != (c.silence >= 10*time.Second) {
 				t.Errorf("%s: stalled is %v", name, stalled)
 			}
 			retry.Sleep(t.Context(), 2*time.Minute)
-			if err := w.Hung(); !errors.Is(err, c.want) || (w.Stalled() == nil) != (c.want == nil) {
-				t.Errorf("%s: got %v and %v, want %v", name, err, w.Stalled(), c.want)
+			if err := w.CheckDeadlocked(); !errors.Is(err, c.want) || (w.CheckStalled() == nil) != (c.want == nil) {
+				t.Errorf("%s: got %v and %v, want %v", name, err, w.CheckStalled(), c.want)
 			}
 			if c.want != nil && !errors.Is(w.call(func() { <-stop }), c.want) {
 				t.Errorf("%s: a call to the hung server does not fail", name)

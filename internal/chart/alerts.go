@@ -11,7 +11,7 @@ import (
 const minPointAlerts = 4
 
 // alertRate charts the alerts of a job without a label beside their budget. It takes the place of the chart of the loss.
-func (b *builder) alertRate() *Figure {
+func (b *figureBuilder) alertRate() *Figure {
 	now := b.m.Now.Alerts
 	if now == nil || len(b.windows) == 0 {
 		return nil
@@ -36,7 +36,7 @@ func (b *builder) alertRate() *Figure {
 		}
 		share := alerts / float64(rows)
 		rate.X, rate.Y = append(rate.X, float64(w.Until)), append(rate.Y, share*per)
-		fig.Rows = append(fig.Rows, []string{numtext.Count(w.Until), fmt.Sprintf("%.0f", alerts), progress.OneIn(share)})
+		fig.Rows = append(fig.Rows, []string{numtext.Count(w.Until), fmt.Sprintf("%.0f", alerts), progress.FormatAlertRate(share)})
 		alerts, rows = 0, 0
 	}
 	if len(rate.X) == 0 {
@@ -48,9 +48,9 @@ func (b *builder) alertRate() *Figure {
 	return fig
 }
 
-// Reasons charts how many alerts had each reason as their largest. It returns nil if there are none. alerts says which
+// AlertReasons charts how many alerts had each reason as their largest. It returns nil if there are none. alerts says which
 // alerts were counted.
-func Reasons(reasons []progress.ReasonCount, alerts string) *Figure {
+func AlertReasons(reasons []progress.ReasonCount, alerts string) *Figure {
 	if len(reasons) == 0 {
 		return nil
 	}
@@ -64,9 +64,9 @@ func Reasons(reasons []progress.ReasonCount, alerts string) *Figure {
 }
 
 // RecentReasons charts the reasons of a job's newest alerts. a is nil for a job with a label.
-func RecentReasons(a *progress.Alerts) *Figure {
+func RecentReasons(a *progress.AlertSummary) *Figure {
 	if a == nil {
 		return nil
 	}
-	return Reasons(a.Reasons, "the newest alerts")
+	return AlertReasons(a.Reasons, "the newest alerts")
 }

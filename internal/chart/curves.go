@@ -11,20 +11,20 @@ import (
 	"github.com/tidemill/tidemill/internal/quality"
 )
 
-// Curves returns the charts of an evaluation. A classifier gets ROC, precision-recall and calibration curves. A
+// EvaluationFigures returns the charts of an evaluation. A classifier gets ROC, precision-recall and calibration curves. A
 // regression gets a chart of actual against predicted values, a histogram of errors and the coverage of its
 // intervals, and series get their forecasts over time.
-func Curves(e *quality.Evaluation) []Figure {
+func EvaluationFigures(e *quality.Evaluation) []Figure {
 	d := &e.Diagnostics
 	if len(d.Fit) > 0 {
-		return append(Forecasts(e.Label.Column, d.Tracks, d.TrackShare), present(fit(e), errorHistogram(e), coverage(e.Quantiles))...)
+		return append(ForecastFigures(e.Label.Column, d.Tracks, d.TrackShare), nonNilFigures(regressionFitFigure(e), errorHistogram(e), intervalCoverage(e.Quantiles))...)
 	}
 	if len(d.Confidence) > 0 {
 		roc, pr := classCurves(e)
-		return present(roc, pr, calibration(weighted(d.Confidence), "How often the most probable class was correct."))
+		return nonNilFigures(roc, pr, calibrationFigure(toProgressBins(d.Confidence), "How often the most probable class was correct."))
 	}
 	roc, pr := binaryCurves(e)
-	return present(roc, pr, calibration(weighted(e.Calibration), positiveRate(e.Label)+"."))
+	return nonNilFigures(roc, pr, calibrationFigure(toProgressBins(e.Calibration), positiveRate(e.Label)+"."))
 }
 
 // newCurves returns a ROC and a precision-recall chart without any line.
@@ -37,13 +37,13 @@ func newCurves() (roc, pr *Figure) {
 }
 
 // addCurve adds one line to both charts, and its points to their tables. cells are appended to each table row.
-func addCurve(roc, pr *Figure, c evalmetrics.Curve, name, class string, cells ...string) {
+func addCurve(roc, pr *Figure, c evalmetrics.ThresholdCurve, name, class string, cells ...string) {
 	recall, precision := Line{Name: name, Class: class, X: []float64{0}, Y: []float64{0}}, Line{Name: name, Class: class}
 	for _, p := range c {
 		recall.X, recall.Y = append(recall.X, p.FalsePositiveRate), append(recall.Y, p.Recall)
 		precision.X, precision.Y = append(precision.X, p.Recall), append(precision.Y, p.Precision)
-		roc.Rows = append(roc.Rows, append([]string{percent(p.FalsePositiveRate), percent(p.Recall), Number(p.At)}, cells...))
-		pr.Rows = append(pr.Rows, append([]string{percent(p.Recall), percent(p.Precision), Number(p.At), percent(p.Share)}, cells...))
+		roc.Rows = append(roc.Rows, append([]string{formatPercent(p.FalsePositiveRate), formatPercent(p.Recall), Number(p.At)}, cells...))
+		pr.Rows = append(pr.Rows, append([]string{formatPercent(p.Recall), formatPercent(p.Precision), Number(p.At), formatPercent(p.Share)}, cells...))
 	}
 	roc.Plot.Lines, roc.Key = append(roc.Plot.Lines, recall), append(roc.Key, recall)
 	pr.Plot.Lines, pr.Key = append(pr.Plot.Lines, precision), append(pr.Key, precision)
@@ -58,8 +58,8 @@ func binaryCurves(e *quality.Evaluation) (roc, pr *Figure) {
 	roc.Plot.Values, pr.Plot.Values = roc.Plot.Lines[0].X[1:], pr.Plot.Lines[0].X
 	baseline := Line{Name: "constant baseline", Class: constant, X: []float64{0, 1}, Y: []float64{*e.PositiveRate, *e.PositiveRate}}
 	pr.Plot.Lines, pr.Key, roc.Key = append(pr.Plot.Lines, baseline), append(pr.Key, baseline), append(roc.Key, baseline)
-	roc.Says = fmt.Sprintf("AUC %s.", Optional(e.AUC))
-	pr.Says = fmt.Sprintf("Average precision %s; %s of the rows are positive.", Optional(e.AveragePrecision), percent(*e.PositiveRate))
+	roc.Says = fmt.Sprintf("AUC %s.", FormatOptional(e.AUC))
+	pr.Says = fmt.Sprintf("Average precision %s; %s of the rows are positive.", FormatOptional(e.AveragePrecision), formatPercent(*e.PositiveRate))
 	return roc, pr
 }
 
@@ -71,7 +71,7 @@ func classCurves(e *quality.Evaluation) (roc, pr *Figure) {
 	roc, pr = newCurves()
 	roc.Head, pr.Head = append(roc.Head, "Class"), append(pr.Head, "Class")
 	for i, c := range curves {
-		addCurve(roc, pr, c.Curve, c.Class, Series(i), c.Class)
+		addCurve(roc, pr, c.Curve, c.Class, SeriesClass(i), c.Class)
 	}
 	caption := "Each class against all others."
 	if len(curves) < len(e.Labels) {
@@ -86,22 +86,22 @@ func classCurves(e *quality.Evaluation) (roc, pr *Figure) {
 
 // TrainingCalibration returns the calibration of the model in training, or nil unless the label is binary.
 func TrainingCalibration(m *quality.Model) *Figure {
-	return calibration(m.Learned.Calibration, positiveRate(m.Label)+", by progressive validation on the newest rows.")
+	return calibrationFigure(m.Learned.Calibration, positiveRate(m.Label)+", by progressive validation on the newest rows.")
 }
 
 func positiveRate(l quality.Label) string { return "How often " + l.Column + " was " + l.Positive }
 
-// weighted converts an evaluation's calibration bins to the bin type of progressive validation.
-func weighted(bins []evalmetrics.Bin) (out []progress.Bin) {
+// toProgressBins converts an evaluation's calibration bins to the bin type of progressive validation.
+func toProgressBins(bins []evalmetrics.CalibrationBin) (out []progress.CalibrationBin) {
 	for _, b := range bins {
-		out = append(out, progress.Bin{From: b.From, To: b.To, Rows: float64(b.Rows), Mean: b.Mean, True: b.True})
+		out = append(out, progress.CalibrationBin{From: b.From, To: b.To, Rows: float64(b.Rows), Mean: b.Mean, True: b.True})
 	}
 	return out
 }
 
-// calibration returns a chart of the observed rate against the predicted probability. The argument caption becomes the
+// calibrationFigure returns a chart of the observed rate against the predicted probability. The argument caption becomes the
 // first sentence of the chart's caption.
-func calibration(bins []progress.Bin, caption string) *Figure {
+func calibrationFigure(bins []progress.CalibrationBin, caption string) *Figure {
 	if len(bins) == 0 {
 		return nil
 	}
@@ -117,12 +117,12 @@ func calibration(bins []progress.Bin, caption string) *Figure {
 	}
 	fig.Plot = &Plot{Lines: []Line{line}, Share: true, Values: line.X, Below: percentLabel, XTitle: "predicted probability", YTitle: "observed rate"}
 	fig.Key = []Line{{Name: "bins, sized by rows", Class: served + " round"}, {Name: "perfect calibration", Class: constant}}
-	fig.Says = fmt.Sprintf("%s Calibration error %s.", caption, percent(errorSum/total))
+	fig.Says = fmt.Sprintf("%s Calibration error %s.", caption, formatPercent(errorSum/total))
 	return fig
 }
 
-// fit returns a chart of a regression's mean label against its mean prediction.
-func fit(e *quality.Evaluation) *Figure {
+// regressionFitFigure returns a chart of a regression's mean label against its mean prediction.
+func regressionFitFigure(e *quality.Evaluation) *Figure {
 	fig := &Figure{ID: "fit", Title: "Actual by predicted " + e.Label.Column, Head: []string{"Mean prediction", "Mean actual value", "Rows"}}
 	line := Line{Name: "groups of rows", Class: served, Dotted: true}
 	low, high := math.Inf(1), math.Inf(-1)
@@ -137,7 +137,7 @@ func fit(e *quality.Evaluation) *Figure {
 		Below: func(x float64) []string { return []string{tickLabel(x)} },
 	}
 	fig.Key = []Line{{Name: line.Name, Class: served + " round"}, diagonal}
-	fig.Says = fmt.Sprintf("Each point is the mean of rows with similar predictions. R² %s.", Optional(e.R2))
+	fig.Says = fmt.Sprintf("Each point is the mean of rows with similar predictions. R² %s.", FormatOptional(e.R2))
 	return fig
 }
 
@@ -158,14 +158,14 @@ func errorHistogram(e *quality.Evaluation) *Figure {
 		h.Bins, h.Series[0].Y = append(h.Bins, name), append(h.Series[0].Y, b.Share)
 	}
 	fig := h.figure("errors", "Distribution of errors", "Error")
-	fig.Says = fmt.Sprintf("Positive errors are predictions that were too high. Mean error %s.", Optional(e.MeanError))
+	fig.Says = fmt.Sprintf("Positive errors are predictions that were too high. Mean error %s.", FormatOptional(e.MeanError))
 	return fig
 }
 
 func percentLabel(x float64) []string { return []string{fmt.Sprintf("%.0f %%", 100*x)} }
 
-// percent formats a share with three significant digits.
-func percent(share float64) string {
+// formatPercent formats a share with three significant digits.
+func formatPercent(share float64) string {
 	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(100*share, 'g', 3, 64), 64)
 	return strconv.FormatFloat(rounded, 'f', -1, 64) + " %"
 }

@@ -37,7 +37,7 @@ func TestCurves(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		figures, got := Curves(&quality.Evaluation{Result: s.Result(), Curve: s.Curve(), Diagnostics: s.Diagnostics()}), ""
+		figures, got := EvaluationFigures(&quality.Evaluation{Result: s.Result(), Curve: s.Curve(), Diagnostics: s.Diagnostics()}), ""
 		for _, f := range figures {
 			got += f.ID + " "
 		}

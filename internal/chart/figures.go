@@ -38,10 +38,10 @@ const (
 	interval = "interval"
 )
 
-// Figures returns all charts that a model's history has data for. Times are formatted in zone.
-func Figures(m *quality.Model, zone *time.Location) []Figure {
+// QualityFigures returns all charts that a model's history has data for. Times are formatted in zone.
+func QualityFigures(m *quality.Model, zone *time.Location) []Figure {
 	b := newBuilder(m, zone)
-	return present(b.loss(), TrainingCalibration(m), RecentReasons(m.Now.Alerts), b.lag(), b.freshness(), b.driftList())
+	return nonNilFigures(b.lossFigure(), TrainingCalibration(m), RecentReasons(m.Now.Alerts), b.lagFigure(), b.freshnessFigure(), b.driftList())
 }
 
 // OverTime returns the charts of loss, lag and freshness, limited to the versions that were created at or after since. It returns nil if
@@ -54,13 +54,13 @@ func OverTime(m *quality.Model, zone *time.Location, since time.Time) []Figure {
 			return nil
 		}
 		b.versions, b.restarted = b.versions[first:], b.restarted && first == 0
-		b.windows = slices.DeleteFunc(slices.Clone(b.windows), func(w progress.Window) bool { return w.Until < b.versions[0].Examples })
+		b.windows = slices.DeleteFunc(slices.Clone(b.windows), func(w progress.LossWindow) bool { return w.Until < b.versions[0].Examples })
 	}
-	return present(b.loss(), b.lag(), b.freshness())
+	return nonNilFigures(b.lossFigure(), b.lagFigure(), b.freshnessFigure())
 }
 
-// present returns the figures that are not nil.
-func present(figures ...*Figure) (out []Figure) {
+// nonNilFigures returns the figures that are not nil.
+func nonNilFigures(figures ...*Figure) (out []Figure) {
 	for _, f := range figures {
 		if f != nil {
 			out = append(out, *f)
@@ -69,32 +69,32 @@ func present(figures ...*Figure) (out []Figure) {
 	return out
 }
 
-// builder makes the charts whose X axis is the number of trained rows.
-type builder struct {
+// figureBuilder makes the charts whose X axis is the number of trained rows.
+type figureBuilder struct {
 	m          *quality.Model
 	zone       *time.Location
 	regression bool
 	versions   timeline
-	restarted  bool              // true if the charts leave out an earlier training run
-	windows    []progress.Window // windows of progressive validation that lie within the time range
+	restarted  bool                  // true if the charts leave out an earlier training run
+	windows    []progress.LossWindow // windows of progressive validation that lie within the time range
 }
 
-func newBuilder(m *quality.Model, zone *time.Location) *builder {
-	b := &builder{m: m, zone: zone, regression: m.Label.Type == tidemill.Regression, windows: m.Learned.Windows}
+func newBuilder(m *quality.Model, zone *time.Location) *figureBuilder {
+	b := &figureBuilder{m: m, zone: zone, regression: m.Label.Type == tidemill.Regression, windows: m.Learned.Windows}
 	b.versions, b.restarted = newTimeline(m.Versions)
 	return b
 }
 
 // examplesNow returns the current number of trained rows, which is the X coordinate of the present. A job's row count
 // falls after a rewind, but the result is never below the last version's count.
-func (b *builder) examplesNow() int64 {
+func (b *figureBuilder) examplesNow() int64 {
 	if n := len(b.versions); n > 0 {
 		return max(b.m.Now.Examples, b.versions[n-1].Examples)
 	}
 	return b.m.Now.Examples
 }
 
-func (b *builder) lag() *Figure {
+func (b *figureBuilder) lagFigure() *Figure {
 	if len(b.versions) == 0 {
 		return nil
 	}
@@ -117,7 +117,7 @@ func (b *builder) lag() *Figure {
 }
 
 // driftList lists the drift alarms. It returns nil if there are none.
-func (b *builder) driftList() *Figure {
+func (b *figureBuilder) driftList() *Figure {
 	if len(b.m.Now.Drift) == 0 {
 		return nil
 	}
@@ -137,8 +137,8 @@ func axisLimit(values []float64) float64 {
 // maxLiveAge is the greatest age of events in a live stream. Older events are taken to be a replay, for which their age means nothing.
 const maxLiveAge = 30 * 24 * time.Hour
 
-// freshness charts the age of each version's newest event. For a replay, or rows without event times, it charts the time between versions.
-func (b *builder) freshness() *Figure {
+// freshnessFigure charts the age of each version's newest event. For a replay, or rows without event times, it charts the time between versions.
+func (b *figureBuilder) freshnessFigure() *Figure {
 	line := Line{Name: "seconds", Class: served}
 	fig := &Figure{ID: "age", Title: "Freshness", Head: []string{"Rows trained", "Time", "Age"}}
 	live := b.versions.hasEventTimes()
@@ -165,7 +165,7 @@ func (b *builder) freshness() *Figure {
 		fig.Says = "Age of the newest trained event when each version was created."
 	}
 	fig.Says += " Latest: " + Span(line.Y[len(line.Y)-1]) + "."
-	size, unit := unitOf(min(slices.Max(line.Y), axisLimit(line.Y)))
+	size, unit := durationUnit(min(slices.Max(line.Y), axisLimit(line.Y)))
 	for i := range line.Y {
 		line.Y[i] /= size
 	}

@@ -9,11 +9,11 @@ import (
 	"github.com/tidemill/tidemill/internal/evalmetrics"
 )
 
-// Forecasts returns a chart of actual and forecast values for each series. A page shows one of them at a time. share is
+// ForecastFigures returns a chart of actual and forecast values for each series. A page shows one of them at a time. share is
 // the share of the labels that the intervals are meant to hold, or 0 if there are none.
-func Forecasts(label string, tracks []evalmetrics.Track, share float64) (figures []Figure) {
+func ForecastFigures(label string, tracks []evalmetrics.ForecastTrack, share float64) (figures []Figure) {
 	for i := range tracks {
-		f := forecast(label, &tracks[i], share)
+		f := forecastFigure(label, &tracks[i], share)
 		f.ID = fmt.Sprintf("forecast-%d", i)
 		if len(tracks) > 1 {
 			f.Choice = cmp.Or(tracks[i].Name, f.ID)
@@ -28,14 +28,14 @@ func Forecasts(label string, tracks []evalmetrics.Track, share float64) (figures
 
 const dayMillis = 24 * 3600 * 1000
 
-func forecast(label string, track *evalmetrics.Track, share float64) Figure {
+func forecastFigure(label string, track *evalmetrics.ForecastTrack, share float64) Figure {
 	f := Figure{Title: "Forecast of " + label, Says: "Each row was forecast from the labels that were at least the label delay old.", Wide: true}
 	if track.Name != "" {
 		f.Title += " for " + track.Name
 	}
 	f.Head = []string{"Time", "Actual", "Forecast", "Low", "High"}
 	actual, predicted := Line{Name: "actual", Class: learner}, Line{Name: "forecast", Class: served}
-	band := Line{Name: percent(share) + " interval", Class: interval}
+	band := Line{Name: formatPercent(share) + " interval", Class: interval}
 	layout := time.DateOnly
 	for _, p := range track.Points {
 		if p.Time%dayMillis != 0 {
@@ -69,16 +69,16 @@ func forecast(label string, track *evalmetrics.Track, share float64) Figure {
 // the share that it held, and an interval's mean width.
 func CoverageRows(q *evalmetrics.Quantiles) (rows [][]string) {
 	for _, in := range q.Intervals {
-		rows = append(rows, []string{percent(in.Share) + " interval", percent(in.Share), percent(in.Coverage), Number(in.Width)})
+		rows = append(rows, []string{formatPercent(in.Share) + " interval", formatPercent(in.Share), formatPercent(in.Coverage), Number(in.Width)})
 	}
 	for _, l := range q.Levels {
-		rows = append(rows, []string{fmt.Sprint("up to quantile ", l.Level), percent(l.Level), percent(l.Below), ""})
+		rows = append(rows, []string{fmt.Sprint("up to quantile ", l.Level), formatPercent(l.Level), formatPercent(l.Below), ""})
 	}
 	return rows
 }
 
-// coverage lists how many labels the prediction intervals held. It returns nil if the model has no quantiles.
-func coverage(q *evalmetrics.Quantiles) *Figure {
+// intervalCoverage lists how many labels the prediction intervals held. It returns nil if the model has no quantiles.
+func intervalCoverage(q *evalmetrics.Quantiles) *Figure {
 	if q == nil {
 		return nil
 	}

@@ -19,8 +19,8 @@ type Histogram struct {
 	XTitle string
 }
 
-// Drift returns a chart for each drifting column, with its reference distribution beside its recent one.
-func Drift(distributions []wire.Distribution) (out []Figure) {
+// DriftFigures returns a chart for each drifting column, with its reference distribution beside its recent one.
+func DriftFigures(distributions []wire.DriftDistribution) (out []Figure) {
 	for _, d := range distributions {
 		if len(d.Bins) == 0 || len(d.Reference) != len(d.Bins) || len(d.Recent) != len(d.Bins) {
 			continue
@@ -43,7 +43,7 @@ func (h *Histogram) figure(id, title, binHead string) *Figure {
 	for _, s := range h.Series {
 		fig.Head = append(fig.Head, s.Name)
 		for i, share := range s.Y {
-			fig.Rows[i] = append(fig.Rows[i], percent(share))
+			fig.Rows[i] = append(fig.Rows[i], formatPercent(share))
 		}
 	}
 	return fig
@@ -76,7 +76,7 @@ func (h *Histogram) svg(width, height float64, title string) string {
 	for _, s := range h.Series {
 		top = max(top, slices.Max(s.Y))
 	}
-	unit := max(0.01, step(top, 5))
+	unit := max(0.01, tickStep(top, 5))
 	top = math.Ceil(top/unit*(1-1e-9)) * unit
 	y := func(v float64) float64 { return topMargin + (bottom-topMargin)*(1-v/top) }
 	centres := make([]float64, len(h.Bins))

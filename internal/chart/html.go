@@ -50,10 +50,10 @@ func (f *Figure) write(b *strings.Builder, widths []float64, perRow float64) {
 		class = ` class="whole"`
 	}
 	fmt.Fprintf(b, `<figure%s data-key="%s"><figcaption><b>%s</b> %s`, class, html.EscapeString(f.ID), html.EscapeString(f.Title), html.EscapeString(f.Says))
-	f.key(b)
+	f.writeLegend(b)
 	b.WriteString(`</figcaption>`)
 	if f.Plot == nil && f.Bars == nil && f.Histogram == nil {
-		f.list(b)
+		f.writeList(b)
 		return
 	}
 
@@ -61,11 +61,11 @@ func (f *Figure) write(b *strings.Builder, widths []float64, perRow float64) {
 		b.WriteString(f.svg(widths[0], perRow))
 	} else {
 		for _, width := range widths {
-			fmt.Fprintf(b, `<div class="for%g">%s</div>`, columns(width), f.svg(width, perRow))
+			fmt.Fprintf(b, `<div class="for%g">%s</div>`, figuresPerRow(width), f.svg(width, perRow))
 		}
 	}
 	b.WriteString(`<output></output>`) // scripts write the values under the pointer into this element
-	f.table(b)
+	f.writeTable(b)
 	b.WriteString(`</figure>`)
 }
 
@@ -86,8 +86,8 @@ func maxPerRow(figures []Figure) float64 {
 	return 3
 }
 
-// columns returns the number of figures that fit side by side in a width. chart.css has the same limits.
-func columns(width float64) float64 {
+// figuresPerRow returns the number of figures that fit side by side in a width. chart.css has the same limits.
+func figuresPerRow(width float64) float64 {
 	switch {
 	case width < 560:
 		return 1
@@ -99,7 +99,7 @@ func columns(width float64) float64 {
 
 // svg draws the figure for a grid of the given width, with at most perRow figures in a row.
 func (f *Figure) svg(width, perRow float64) string {
-	height, n := 170.0, min(columns(width), perRow)
+	height, n := 170.0, min(figuresPerRow(width), perRow)
 	switch {
 	case f.Wide:
 		height, n = 220, 1
@@ -119,8 +119,8 @@ func (f *Figure) svg(width, perRow float64) string {
 	return f.Plot.svg(width, height, title)
 }
 
-// list writes the rows of a figure that has no chart.
-func (f *Figure) list(b *strings.Builder) {
+// writeList writes the rows of a figure that has no chart.
+func (f *Figure) writeList(b *strings.Builder) {
 	b.WriteString(`<dl>`)
 	for _, row := range f.Rows {
 		fmt.Fprintf(b, `<dt>%s</dt><dd>%s</dd>`, html.EscapeString(row[0]), html.EscapeString(row[1]))
@@ -128,7 +128,7 @@ func (f *Figure) list(b *strings.Builder) {
 	b.WriteString(`</dl></figure>`)
 }
 
-func (f *Figure) key(b *strings.Builder) {
+func (f *Figure) writeLegend(b *strings.Builder) {
 	if len(f.Key) == 0 {
 		return
 	}
@@ -152,7 +152,7 @@ func (f *Figure) key(b *strings.Builder) {
 	b.WriteString(`</ul>`)
 }
 
-func (f *Figure) table(b *strings.Builder) {
+func (f *Figure) writeTable(b *strings.Builder) {
 	fmt.Fprintf(b, `<details><summary>Values<span class="of"> of %s</span></summary><div class="values" tabindex="0" role="region" aria-label="Values of %s"><table><thead><tr>`,
 		html.EscapeString(f.Title), html.EscapeString(f.Title))
 	for _, h := range f.Head {

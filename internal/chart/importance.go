@@ -11,8 +11,8 @@ import (
 // maxBars is the greatest number of columns in the chart. Its table lists all columns.
 const maxBars = 12
 
-// Importance charts the permutation importance of a model's columns. It returns nil if none was measured.
-func Importance(i *attribution.Importance, label quality.Label) *Figure {
+// ImportanceFigure charts the permutation importance of a model's columns. It returns nil if none was measured.
+func ImportanceFigure(i *attribution.Importance, label quality.Label) *Figure {
 	if i == nil || len(i.Columns) == 0 {
 		return nil
 	}

@@ -17,8 +17,8 @@ const (
 	maxPoints    = 150
 )
 
-// displayed converts a loss for display. Half the squared error of a regression becomes the RMSE, which has the label's unit.
-func (b *builder) displayed(loss float64) float64 {
+// displayLoss converts a loss for display. Half the squared error of a regression becomes the RMSE, which has the label's unit.
+func (b *figureBuilder) displayLoss(loss float64) float64 {
 	if b.regression {
 		return math.Sqrt(max(0, 2*loss))
 	}
@@ -27,7 +27,7 @@ func (b *builder) displayed(loss float64) float64 {
 
 // servedLine returns the chart line for the loss of the served predictions. The line ends at the current loss. The
 // second result holds the losses from which each point was drawn.
-func (b *builder) servedLine() (line Line, points []quality.Losses) {
+func (b *figureBuilder) servedLine() (line Line, points []quality.Losses) {
 	line = Line{Name: "served predictions", Class: served}
 	var total int64
 	for _, s := range b.m.Served {
@@ -36,7 +36,7 @@ func (b *builder) servedLine() (line Line, points []quality.Losses) {
 		}
 	}
 	add := func(x float64, l quality.Losses) {
-		line.X, line.Y, points = append(line.X, x), append(line.Y, b.displayed(l.Loss)), append(points, l)
+		line.X, line.Y, points = append(line.X, x), append(line.Y, b.displayLoss(l.Loss)), append(points, l)
 	}
 	var mean quality.Losses
 	for _, s := range b.m.Served {
@@ -59,20 +59,20 @@ func (b *builder) servedLine() (line Line, points []quality.Losses) {
 	return line, points
 }
 
-func (b *builder) loss() *Figure {
+func (b *figureBuilder) lossFigure() *Figure {
 	if b.m.Label.Type == progress.Anomalies {
 		return b.alertRate()
 	}
 	servedLine, points := b.servedLine()
 	training, baseline := Line{Name: "model in training (progressive validation)", Class: learner}, Line{Name: "constant baseline", Class: constant}
 	for _, w := range b.windows {
-		training.X, training.Y = append(training.X, float64(w.Until)), append(training.Y, b.displayed(w.Loss))
-		baseline.X, baseline.Y = append(baseline.X, float64(w.Until)), append(baseline.Y, b.displayed(w.Constant))
+		training.X, training.Y = append(training.X, float64(w.Until)), append(training.Y, b.displayLoss(w.Loss))
+		baseline.X, baseline.Y = append(baseline.X, float64(w.Until)), append(baseline.Y, b.displayLoss(w.Constant))
 	}
 	if len(baseline.X) < min(2, len(points)) { // a short time range may hold too few windows for a line
 		baseline.X, baseline.Y = servedLine.X, nil
 		for _, p := range points {
-			baseline.Y = append(baseline.Y, b.displayed(p.Constant))
+			baseline.Y = append(baseline.Y, b.displayLoss(p.Constant))
 		}
 	}
 	if len(baseline.X) == 0 {
@@ -95,8 +95,8 @@ func (b *builder) loss() *Figure {
 }
 
 // annotate adds the headline, the marks of versions and changes of the champion, and the times under the axis.
-func (b *builder) annotate(fig *Figure) {
-	name, text := headline(b.m)
+func (b *figureBuilder) annotate(fig *Figure) {
+	name, text := lossHeadline(b.m)
 	fig.Headline = name + " " + text
 	for _, v := range b.versions {
 		fig.Plot.Marks = append(fig.Plot.Marks, float64(v.Examples))
@@ -115,7 +115,7 @@ func (b *builder) annotate(fig *Figure) {
 	b.versions.labelAxis(fig.Plot, b.zone)
 }
 
-func (b *builder) lossCaption() string {
+func (b *figureBuilder) lossCaption() string {
 	caption := "Each row is predicted before the model is trained on it. Lower is better."
 	if s := b.m.Now.Served; s != nil && s.Delay != (tidemill.Delay{}).String() {
 		caption += " Unlike the served loss, the lines ignore the label delay."
@@ -126,16 +126,16 @@ func (b *builder) lossCaption() string {
 	return caption
 }
 
-// headline returns a model's loss and its baseline as text, and the name of that loss. It prefers the served loss, then the champion's
+// lossHeadline returns a model's loss and its baseline as text, and the name of that loss. It prefers the served loss, then the champion's
 // latest loss, then the progressive loss. Both results are empty if no rows were scored.
-func headline(m *quality.Model) (name, text string) {
-	b := builder{regression: m.Label.Type == tidemill.Regression}
+func lossHeadline(m *quality.Model) (name, text string) {
+	b := figureBuilder{regression: m.Label.Type == tidemill.Regression}
 	sentence := func(loss, baseline float64, basis string) string {
 		metric := "log loss"
 		if b.regression {
 			metric = "RMSE"
 		}
-		return fmt.Sprintf("%s %s, baseline %s, %s.", metric, Number(b.displayed(loss)), Number(b.displayed(baseline)), basis)
+		return fmt.Sprintf("%s %s, baseline %s, %s.", metric, Number(b.displayLoss(loss)), Number(b.displayLoss(baseline)), basis)
 	}
 	if a := m.Now.Alerts; a != nil {
 		return "Alerts:", a.String() + "."
@@ -165,7 +165,7 @@ func versionName(n int64) string {
 
 // lossTable fills the table of the loss chart. It has a row for each point of the served loss or, if there is none, for each window of
 // progressive validation.
-func (b *builder) lossTable(fig *Figure, servedLine Line, points []quality.Losses, training, baseline Line) {
+func (b *figureBuilder) lossTable(fig *Figure, servedLine Line, points []quality.Losses, training, baseline Line) {
 	trainingAt := func(x float64) string {
 		if len(training.X) == 0 {
 			return "–"
@@ -198,7 +198,7 @@ func (b *builder) lossTable(fig *Figure, servedLine Line, points []quality.Losse
 	}
 	fig.Head = append(head, "Version", "Served", "In training", "Baseline")
 	for i, x := range servedLine.X {
-		fig.Rows = append(fig.Rows, append(position(x), versionName(points[i].Version), Number(servedLine.Y[i]), trainingAt(x), Number(b.displayed(points[i].Constant))))
+		fig.Rows = append(fig.Rows, append(position(x), versionName(points[i].Version), Number(servedLine.Y[i]), trainingAt(x), Number(b.displayLoss(points[i].Constant))))
 	}
 	fig.Plot.Values = servedLine.X
 }

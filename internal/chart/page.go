@@ -27,8 +27,8 @@ type Table struct {
 // seriesColours is the number of series colours in chart.css.
 const seriesColours = 6
 
-// Series returns the Line.Class for the i-th of several models or classes.
-func Series(i int) string { return fmt.Sprintf("series%d", i%seriesColours) }
+// SeriesClass returns the Line.Class for the i-th of several models or classes.
+func SeriesClass(i int) string { return fmt.Sprintf("series%d", i%seriesColours) }
 
 // ShortTime returns a label for t on an axis from first to last.
 func ShortTime(t, first, last time.Time) string {
@@ -49,7 +49,7 @@ func (p *Page) WriteHTML(w io.Writer) error {
 	}
 	b.WriteString(HTML(p.Figures, widths...))
 	for _, t := range p.Tables {
-		table(&b, t.Title, t.Head, t.Rows)
+		writeTable(&b, t.Title, t.Head, t.Rows)
 	}
 	if len(p.Notes) > 0 {
 		b.WriteString("<h3>Notes</h3>\n")

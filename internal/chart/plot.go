@@ -95,7 +95,7 @@ func (p *Plot) svg(width, height float64, title string) string {
 		}
 		return strings.TrimSpace(tickLabel(v) + " " + p.Unit)
 	}
-	unit := step(highY-lowY, int(height/42))
+	unit := tickStep(highY-lowY, int(height/42))
 	first, last := math.Floor(lowY/unit), math.Ceil(highY/unit-1e-9)
 	lowY, highY = first*unit, last*unit
 	left := minLeftMargin
@@ -135,7 +135,7 @@ func (p *Plot) svg(width, height float64, title string) string {
 	if p.Share {
 		fmt.Fprintf(&b, `<path class="line constant" d="M%.1f %.1fL%.1f %.1f"/>`, x(0), y(0), x(1), y(1))
 	}
-	p.markers(&b, x, bottom)
+	p.drawMarkers(&b, x, bottom)
 	for i := range p.Lines {
 		p.Lines[i].draw(&b, x, y, p.XTitle == "")
 	}
@@ -143,8 +143,8 @@ func (p *Plot) svg(width, height float64, title string) string {
 	return b.String()
 }
 
-// markers draws a tick for each version (p.Marks), and marks each change of the champion (p.Events).
-func (p *Plot) markers(b *strings.Builder, x func(float64) float64, bottom float64) {
+// drawMarkers draws a tick for each version (p.Marks), and marks each change of the champion (p.Events).
+func (p *Plot) drawMarkers(b *strings.Builder, x func(float64) float64, bottom float64) {
 	path := func(class string, positions []float64, y float64, shape string) {
 		if len(positions) == 0 {
 			return
@@ -155,8 +155,8 @@ func (p *Plot) markers(b *strings.Builder, x func(float64) float64, bottom float
 		}
 		b.WriteString(`"/>`)
 	}
-	path("versions", thin(p.Marks, x, 3), bottom, "v-5")
-	events := thin(p.Events, x, 6)
+	path("versions", spacedPositions(p.Marks, x, 3), bottom, "v-5")
+	events := spacedPositions(p.Events, x, 6)
 	path("change", events, topMargin, "l-4 -7h8z")
 	if len(events) <= maxEventLines {
 		path("since", events, topMargin, fmt.Sprintf("V%.1f", bottom))
@@ -186,11 +186,11 @@ func (p *Plot) bounds() (lowX, highX, lowY, highY float64) {
 	if p.Top > 0 {
 		highY = min(highY, p.Top)
 	}
-	return lowX, widen(lowX, highX), lowY, widen(lowY, highY)
+	return lowX, widenUpperBound(lowX, highX), lowY, widenUpperBound(lowY, highY)
 }
 
-// widen returns an upper bound that differs enough from low for an axis to have ticks.
-func widen(low, high float64) float64 {
+// widenUpperBound returns an upper bound that differs enough from low for an axis to have ticks.
+func widenUpperBound(low, high float64) float64 {
 	if least := 1e-9 * math.Abs(low); high-low <= least {
 		return low + max(1, least)
 	}
@@ -199,9 +199,9 @@ func widen(low, high float64) float64 {
 
 // ticks returns at most limit round numbers between low and high.
 func ticks(low, high, limit float64) []float64 {
-	unit := step(high-low, int(4*limit))
+	unit := tickStep(high-low, int(4*limit))
 	for math.Floor(high/unit)-math.Ceil(low/unit)+1 > max(1, limit) {
-		unit = step(1.01*unit, 1) // the next larger round step
+		unit = tickStep(1.01*unit, 1) // the next larger round step
 	}
 	first := math.Ceil(low / unit)
 	var out []float64
@@ -237,8 +237,8 @@ func (p *Plot) xLabels(b *strings.Builder, x func(float64) float64, lowX, highX,
 	}
 }
 
-// thin returns the pixel positions of ascending values, omitting each one that is less than gap pixels after the previous one.
-func thin(values []float64, x func(float64) float64, gap float64) []float64 {
+// spacedPositions returns the pixel positions of ascending values, omitting each one that is less than gap pixels after the previous one.
+func spacedPositions(values []float64, x func(float64) float64, gap float64) []float64 {
 	var out []float64
 	for _, v := range values {
 		if at := x(v); len(out) == 0 || at-out[len(out)-1] >= gap {

@@ -31,10 +31,10 @@ type Evaluation struct {
 	Of      string // name of the file or topic with the rows
 	Version int64  // number of the evaluated version; 0 for the constant baseline
 	evalmetrics.Result
-	LowThresholds []evalmetrics.Threshold
-	Curve         evalmetrics.Curve
+	LowThresholds []evalmetrics.ThresholdMetrics
+	Curve         evalmetrics.ThresholdCurve
 	Diagnostics   evalmetrics.Diagnostics
-	Choices       []evalmetrics.Choice
+	Choices       []evalmetrics.ThresholdChoice
 	By            string // the column by which Slices are grouped
 	Slices        []evalmetrics.Group
 	Importance    *attribution.Importance
@@ -65,12 +65,12 @@ func (r *Report) WriteHTML(w io.Writer) error {
 <h1>%s</h1>
 <p>%s. As of %s.</p>
 `, policy, name, reportCSS, CSS, name, html.EscapeString(r.Serves), html.EscapeString(time.UnixMilli(r.Model.Now.At).In(r.Zone).Format("2 January 2006, 15:04 MST")))
-	if subject, text := headline(r.Model); text != "" {
+	if subject, text := lossHeadline(r.Model); text != "" {
 		fmt.Fprintf(&b, "<p><b>%s</b> %s</p>\n", subject, html.EscapeString(text))
 	}
 	rows, figures := r.Figures()
 	if r.Evaluation != nil {
-		r.evaluation(&b, rows)
+		r.writeEvaluation(&b, rows)
 	}
 	if len(figures) > 0 {
 		b.WriteString("<h2>History</h2>\n")
@@ -83,22 +83,22 @@ func (r *Report) WriteHTML(w io.Writer) error {
 
 // Figures returns the charts of the evaluation, and the charts of the model's history.
 func (r *Report) Figures() (rows, past []Figure) {
-	past = Figures(r.Model, r.Zone)
+	past = QualityFigures(r.Model, r.Zone)
 	e, l := r.Evaluation, r.Model.Label
 	if e == nil {
 		return nil, append(slices.Clip(r.Forecasts), past...)
 	}
-	rows = Curves(&quality.Evaluation{Label: l, Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics})
+	rows = EvaluationFigures(&quality.Evaluation{Label: l, Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics})
 	if e.Budgets != nil {
 		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "reasons" })
 	}
 	if len(e.Calibration) > 0 { // drop the calibration chart from training, because two such charts would confuse readers
 		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "calibration" })
 	}
-	return append(rows, present(Importance(e.Importance, l), Reasons(e.Reasons, "the alerts on these rows"))...), past
+	return append(rows, nonNilFigures(ImportanceFigure(e.Importance, l), AlertReasons(e.Reasons, "the alerts on these rows"))...), past
 }
 
-func (r *Report) evaluation(b *strings.Builder, figures []Figure) {
+func (r *Report) writeEvaluation(b *strings.Builder, figures []Figure) {
 	e, l := r.Evaluation, r.Model.Label
 	subject := "Version " + versionName(e.Version)
 	if e.Version == 0 {
@@ -112,7 +112,7 @@ func (r *Report) evaluation(b *strings.Builder, figures []Figure) {
 		if v == nil {
 			return nil
 		}
-		return []string{what, Optional(v), Optional(constant)}
+		return []string{what, FormatOptional(v), FormatOptional(constant)}
 	}
 	rows := [][]string{
 		figure("Log loss", e.LogLoss, e.ConstantLogLoss),
@@ -127,22 +127,22 @@ func (r *Report) evaluation(b *strings.Builder, figures []Figure) {
 		figure("R²", e.R2, nil),
 	}
 	b.WriteString(`<div class="tables">`)
-	table(b, "Metrics", []string{"Metric", "Model", "Baseline"}, slices.DeleteFunc(rows, func(row []string) bool { return row == nil }))
+	writeTable(b, "Metrics", []string{"Metric", "Model", "Baseline"}, slices.DeleteFunc(rows, func(row []string) bool { return row == nil }))
 	if e.Budgets != nil {
-		table(b, "Alerts by budget", e.Budgets[0], e.Budgets[1:])
+		writeTable(b, "Alerts by budget", e.Budgets[0], e.Budgets[1:])
 	}
-	r.classes(b)
+	r.writeClasses(b)
 	b.WriteString(`</div>`)
 	if len(figures) > 0 {
 		b.WriteString(HTML(figures, widths...))
 	}
-	r.slices(b)
+	r.writeSlices(b)
 }
 
 // maxMatrixClasses is the greatest number of classes for which the confusion matrix is shown.
 const maxMatrixClasses = 12
 
-func (r *Report) classes(b *strings.Builder) {
+func (r *Report) writeClasses(b *strings.Builder) {
 	e := r.Evaluation
 	if n := len(e.Confusion); n > 0 && n <= maxMatrixClasses {
 		head, rows := []string{"Actual " + r.Model.Label.Column}, [][]string{}
@@ -154,30 +154,30 @@ func (r *Report) classes(b *strings.Builder) {
 			}
 			rows = append(rows, row)
 		}
-		table(b, "Confusion matrix", head, rows)
+		writeTable(b, "Confusion matrix", head, rows)
 	}
 	var rows [][]string
 	for _, t := range slices.Concat(e.LowThresholds, e.Thresholds) {
-		rows = append(rows, []string{percent(t.At), Optional(t.Precision), Optional(t.Recall), percent(t.Share)})
+		rows = append(rows, []string{formatPercent(t.At), FormatOptional(t.Precision), FormatOptional(t.Recall), formatPercent(t.Share)})
 	}
-	table(b, "Precision and recall of "+r.Model.Label.Positive+" by threshold", []string{"Threshold", "Precision", "Recall", "Share of rows"}, rows)
+	writeTable(b, "Precision and recall of "+r.Model.Label.Positive+" by threshold", []string{"Threshold", "Precision", "Recall", "Share of rows"}, rows)
 	rows = nil
 	for _, c := range e.Choices {
 		row := []string{fmt.Sprintf("%s %v", c.Metric, c.Wanted), "none", "–", "–", "–"}
 		if t := c.Threshold; t != nil {
-			row = append(row[:1], fmt.Sprint(t.At), Number(t.Precision), Number(t.Recall), percent(t.Share))
+			row = append(row[:1], fmt.Sprint(t.At), Number(t.Precision), Number(t.Recall), formatPercent(t.Share))
 		}
 		rows = append(rows, row)
 	}
-	table(b, "Chosen thresholds", []string{"Target", "Threshold", "Precision", "Recall", "Share of rows"}, rows)
+	writeTable(b, "Chosen thresholds", []string{"Target", "Threshold", "Precision", "Recall", "Share of rows"}, rows)
 	rows = nil
 	for _, c := range e.Classes {
-		rows = append(rows, []string{c.Class, numtext.Count(c.Rows), Optional(c.Precision), Optional(c.Recall), Optional(c.F1), Optional(c.AUC)})
+		rows = append(rows, []string{c.Class, numtext.Count(c.Rows), FormatOptional(c.Precision), FormatOptional(c.Recall), FormatOptional(c.F1), FormatOptional(c.AUC)})
 	}
-	table(b, "By class", []string{"Class", "Rows", "Precision", "Recall", "F1", "AUC"}, rows)
+	writeTable(b, "By class", []string{"Class", "Rows", "Precision", "Recall", "F1", "AUC"}, rows)
 }
 
-func (r *Report) slices(b *strings.Builder) {
+func (r *Report) writeSlices(b *strings.Builder) {
 	e := r.Evaluation
 	var (
 		head []string
@@ -188,21 +188,21 @@ func (r *Report) slices(b *strings.Builder) {
 		switch {
 		case e.RMSE != nil:
 			head = []string{e.By, "Rows", "RMSE", "Baseline", "Mean absolute error", "Mean error"}
-			row = append(row, Optional(s.RMSE), Optional(s.ConstantRMSE), Optional(s.MAE), Optional(s.MeanError))
+			row = append(row, FormatOptional(s.RMSE), FormatOptional(s.ConstantRMSE), FormatOptional(s.MAE), FormatOptional(s.MeanError))
 		case s.Positives != nil:
 			head = []string{e.By, "Rows", "Positives", "Log loss", "Baseline", "AUC", "Average precision", "Accuracy"}
-			row = append(row, numtext.Count(*s.Positives), Optional(s.LogLoss), Optional(s.ConstantLogLoss), Optional(s.AUC), Optional(s.AveragePrecision), Optional(s.Accuracy))
+			row = append(row, numtext.Count(*s.Positives), FormatOptional(s.LogLoss), FormatOptional(s.ConstantLogLoss), FormatOptional(s.AUC), FormatOptional(s.AveragePrecision), FormatOptional(s.Accuracy))
 		default:
 			head = []string{e.By, "Rows", "Log loss", "Baseline", "AUC", "Accuracy"}
-			row = append(row, Optional(s.LogLoss), Optional(s.ConstantLogLoss), Optional(s.AUC), Optional(s.Accuracy))
+			row = append(row, FormatOptional(s.LogLoss), FormatOptional(s.ConstantLogLoss), FormatOptional(s.AUC), FormatOptional(s.Accuracy))
 		}
 		rows = append(rows, row)
 	}
-	table(b, "By "+e.By, head, rows)
+	writeTable(b, "By "+e.By, head, rows)
 }
 
-// table writes a table. It writes nothing if rows is empty.
-func table(b *strings.Builder, title string, head []string, rows [][]string) {
+// writeTable writes a table. It writes nothing if rows is empty.
+func writeTable(b *strings.Builder, title string, head []string, rows [][]string) {
 	if len(rows) == 0 {
 		return
 	}
@@ -225,8 +225,8 @@ func table(b *strings.Builder, title string, head []string, rows [][]string) {
 	b.WriteString("</tbody></table></div></section>\n")
 }
 
-// Optional formats a metric, or returns a dash if it is undefined.
-func Optional(v *float64) string {
+// FormatOptional formats a metric, or returns a dash if it is undefined.
+func FormatOptional(v *float64) string {
 	if v == nil {
 		return "–"
 	}

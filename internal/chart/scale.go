@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/numtext"
 )
 
-// step returns the smallest round step that divides span into at most n parts. A round step is 1, 2 or 5 times a power of ten.
-func step(span float64, n int) float64 {
+// tickStep returns the smallest round step that divides span into at most n parts. A round step is 1, 2 or 5 times a power of ten.
+func tickStep(span float64, n int) float64 {
 	if !(span > 0) || math.IsInf(span, 0) {
 		return 1
 	}
@@ -49,8 +49,8 @@ func tickLabel(v float64) string {
 	return strconv.FormatFloat(v, 'g', 10, 64)
 }
 
-// unitOf returns a suitable unit for a duration of s seconds: the unit's length in seconds, and its symbol.
-func unitOf(s float64) (size float64, name string) {
+// durationUnit returns a suitable unit for a duration of s seconds: the unit's length in seconds, and its symbol.
+func durationUnit(s float64) (size float64, name string) {
 	switch {
 	case s >= 2*86400:
 		return 86400, "d"
@@ -66,18 +66,18 @@ func unitOf(s float64) (size float64, name string) {
 
 // Span formats a duration of s seconds in a suitable unit.
 func Span(s float64) string {
-	size, name := unitOf(s)
+	size, name := durationUnit(s)
 	return Number(s/size) + " " + name
 }
 
-// clock formats the times on an axis with just enough detail to distinguish them. Times are Unix milliseconds.
-type clock struct {
+// timeFormatter formats the times on an axis with just enough detail to distinguish them. Times are Unix milliseconds.
+type timeFormatter struct {
 	zone   *time.Location
 	layout string
 }
 
-func newClock(zone *time.Location, first, last int64) clock {
-	c := clock{zone, "Jan 2006"}
+func newClock(zone *time.Location, first, last int64) timeFormatter {
+	c := timeFormatter{zone, "Jan 2006"}
 	switch span := time.Duration(last-first) * time.Millisecond; {
 	case span < 10*time.Minute:
 		c.layout = "15:04:05"
@@ -91,7 +91,7 @@ func newClock(zone *time.Location, first, last int64) clock {
 	return c
 }
 
-func (c clock) short(ms int64) string { return time.UnixMilli(ms).In(c.zone).Format(c.layout) }
+func (c timeFormatter) short(ms int64) string { return time.UnixMilli(ms).In(c.zone).Format(c.layout) }
 
 // fullTime formats a time with its date and seconds.
 func fullTime(zone *time.Location, ms int64) string {

@@ -39,7 +39,7 @@ func TestTablesFit(t *testing.T) {
 			want += strings.Count(strings.Join(row, ""), "x")
 		}
 		var b strings.Builder
-		display.Grid(&b, slices.Repeat([]string{"H"}, n), rows)
+		display.PrintTable(&b, slices.Repeat([]string{"H"}, n), rows)
 		for line := range strings.Lines(b.String()) {
 			if utf8.RuneCountInString(line) > display.Width+1 {
 				t.Fatalf("a line has %d characters:\n%s", utf8.RuneCountInString(line)-1, &b)

@@ -23,7 +23,7 @@ func TestExpand(t *testing.T) {
 		}
 	}
 	for given, want := range map[string]string{dir: "a.csv b.csv sub/c.jsonl.gz", filepath.Join(dir, "*.csv"): "a.csv b.csv", filepath.Join(dir, "README"): "README", filepath.Join(dir, "none.csv"): "none.csv"} {
-		all, err := input.Expand([]string{given})
+		all, err := input.ExpandPaths([]string{given})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -40,7 +40,7 @@ func TestExpand(t *testing.T) {
 		}
 	}
 	for _, none := range []string{filepath.Join(dir, "*.parquet"), filepath.Join(dir, "_tmp", "[")} {
-		if _, err := input.Expand([]string{none}); err == nil {
+		if _, err := input.ExpandPaths([]string{none}); err == nil {
 			t.Errorf("%s stands for files", none)
 		}
 	}

@@ -19,7 +19,7 @@ func TestNodes(t *testing.T) {
 	runs := jobs.Status{State: tidemill.JobRunning, Partitions: []string{"a", "a", "gone"}, Shards: map[string]int{"a": 3, "b": 5}, PSLoads: []jobs.PSLoad{{PS: "b", RowsPerSecond: &rate}, {PS: "a"}}}
 	over := runs
 	over.State = tidemill.JobFinished
-	all := jobctl.NodesOf(members, []jobs.Status{runs, over})
+	all := jobctl.SumNodeLoads(members, []jobs.Status{runs, over})
 	if a, b := all[0], all[1]; a.Partitions != 2 || a.Shards != 3 || b.Partitions != 0 || b.Shards != 5 || b.Rows != 1500 {
 		t.Errorf("%+v", all)
 	}

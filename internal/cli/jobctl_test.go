@@ -22,8 +22,8 @@ func TestPrepare(t *testing.T) {
 	pipe := clitest.WriteFile(t, dir, "pipe.sql", "INSERT INTO u SELECT * FROM t WHERE x > 0")
 	for want, o := range map[string]jobctl.SubmitOptions{
 		"--topic TOPIC --label COLUMN": {},
-		"give both":                    {Job: jobfile.Minimal{Topic: "t"}},
-		"leave the file out":           {File: yaml, Job: jobfile.Minimal{Label: "y"}},
+		"give both":                    {Job: jobfile.MinimalJob{Topic: "t"}},
+		"leave the file out":           {File: yaml, Job: jobfile.MinimalJob{Label: "y"}},
 		"--rival-of":                   {File: pipe, RivalOf: "m"},
 		"--from":                       {File: pipe, From: jobs.From{Name: "m/1"}},
 		"bad.yaml:1":                   {File: clitest.WriteFile(t, dir, "bad.yaml", "modle: m\n")},
@@ -36,7 +36,7 @@ func TestPrepare(t *testing.T) {
 	if s, err := jobctl.Prepare(jobctl.SubmitOptions{File: pipe}); err != nil || !s.Pipe {
 		t.Errorf("pipe: %+v, %v", s, err)
 	}
-	if s, err := jobctl.Prepare(jobctl.SubmitOptions{Job: jobfile.Minimal{Topic: "clicks", Label: "y"}}); err != nil || !bytes.Contains(s.Job.YAML, []byte("model: clicks")) {
+	if s, err := jobctl.Prepare(jobctl.SubmitOptions{Job: jobfile.MinimalJob{Topic: "clicks", Label: "y"}}); err != nil || !bytes.Contains(s.Job.YAML, []byte("model: clicks")) {
 		t.Errorf("job from flags: %+v, %v", s, err)
 	}
 }
@@ -56,7 +56,7 @@ func TestLifeOfAJob(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wait := func(until jobctl.Condition) (jobs.Status, error) {
+	wait := func(until jobctl.WaitCondition) (jobs.Status, error) {
 		return jobctl.Wait(ctx, c, "m", until, func(jobs.Status) {})
 	}
 	control := func(verb string) {
@@ -66,10 +66,10 @@ func TestLifeOfAJob(t *testing.T) {
 		}
 	}
 
-	if st, err := wait(jobctl.Condition{Examples: 300, Champion: 1}); err != nil || st.State != tidemill.JobRunning {
+	if st, err := wait(jobctl.WaitCondition{Examples: 300, Champion: 1}); err != nil || st.State != tidemill.JobRunning {
 		t.Fatalf("waiting for 300 examples: %s, %v", st.State, err)
 	}
-	if _, err := wait(jobctl.Condition{Examples: 301, Timeout: 50 * time.Millisecond}); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := wait(jobctl.WaitCondition{Examples: 301, Timeout: 50 * time.Millisecond}); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("waiting for more examples than there are: %v", err)
 	}
 	for inSQL, want := range map[bool]string{false: "model: m", true: "CREATE MODEL m"} {
@@ -79,7 +79,7 @@ func TestLifeOfAJob(t *testing.T) {
 	}
 
 	control(jobs.VerbPause)
-	if _, err := wait(jobctl.Condition{State: tidemill.JobFinished}); err == nil || !strings.Contains(err.Error(), "paused") {
+	if _, err := wait(jobctl.WaitCondition{State: tidemill.JobFinished}); err == nil || !strings.Contains(err.Error(), "paused") {
 		t.Errorf("waiting for a paused job: %v", err)
 	}
 	control(jobs.VerbResume)
@@ -89,7 +89,7 @@ func TestLifeOfAJob(t *testing.T) {
 	if err != nil || st.State != tidemill.JobFinished || st.Judging || updates == 0 {
 		t.Errorf("watch: %s after %d updates, %v", st.State, updates, err)
 	}
-	if _, err := wait(jobctl.Condition{Champion: 1000}); err == nil || errors.Is(err, context.DeadlineExceeded) {
+	if _, err := wait(jobctl.WaitCondition{Champion: 1000}); err == nil || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("waiting for a version that the finished job did not make: %v", err)
 	}
 	if _, err := jobctl.Control(ctx, c, "other", "show", ""); !errors.Is(err, tidemill.ErrNotFound) {

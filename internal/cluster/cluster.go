@@ -103,7 +103,7 @@ func New(cfg Config) (*Cluster, error) {
 			return nil, tidemill.Invalid("%.80q is not an address to join", "give the HOST:PORT that a member gossips on", addr)
 		}
 	}
-	if err := check(Member{ID: cfg.ID}); err != nil {
+	if err := validateMember(Member{ID: cfg.ID}); err != nil {
 		return nil, err
 	}
 
@@ -117,10 +117,10 @@ func New(cfg Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	ip, aport, err := advertised(tr, host, port, cfg.Advertise)
+	ip, aport, err := advertisedAddress(tr, host, port, cfg.Advertise)
 	if err == nil {
 		c.addr = net.JoinHostPort(ip.String(), strconv.Itoa(aport))
-		err = c.describe(cfg.Member)
+		err = c.setSelf(cfg.Member)
 	}
 	if err != nil {
 		tr.Shutdown()
@@ -158,8 +158,8 @@ func New(cfg Config) (*Cluster, error) {
 	return c, nil
 }
 
-// describe sets this node's own metadata.
-func (c *Cluster) describe(m Member) error {
+// setSelf sets this node's own metadata.
+func (c *Cluster) setSelf(m Member) error {
 	m = m.clone()
 	m.ID, m.Gossip = c.cfg.ID, c.addr
 	if m.Host == "" {
@@ -171,7 +171,7 @@ func (c *Cluster) describe(m Member) error {
 	}
 	c.mu.Lock()
 	c.self, c.meta = m, b
-	c.signal()
+	c.wakeWatchers()
 	c.mu.Unlock()
 	return nil
 }
@@ -223,7 +223,7 @@ func (c *Cluster) Joined() <-chan struct{} { return c.joined }
 
 // Update replaces this node's metadata. The change is visible locally at once, and on other nodes shortly afterwards.
 func (c *Cluster) Update(m Member) error {
-	if err := c.describe(m); err != nil {
+	if err := c.setSelf(m); err != nil {
 		return err
 	}
 	c.mu.Lock()
@@ -264,7 +264,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	c.list = nil
 	clear(c.others)
 	clear(c.accepted)
-	c.signal()
+	c.wakeWatchers()
 	c.mu.Unlock()
 	if serr := list.Shutdown(); err == nil && serr != nil {
 		err = fmt.Errorf("gossip could not be stopped: %w", serr)
@@ -285,7 +285,7 @@ func (c *Cluster) runJoined(ctx context.Context, list *memberlist.Memberlist) er
 		case <-tick.C:
 			c.rejoin(ctx, list)
 		case addr := <-c.calls:
-			_, _ = c.call(ctx, list, []string{addr}) // errors are ignored here, because rejoin logs refusals
+			_, _ = c.exchangeMembers(ctx, list, []string{addr}) // errors are ignored here, because rejoin logs refusals
 		}
 	}
 }
@@ -293,8 +293,8 @@ func (c *Cluster) runJoined(ctx context.Context, list *memberlist.Memberlist) er
 // Close closes the sockets of a Cluster whose Run was never called.
 func (c *Cluster) Close() error { return c.transport.Shutdown() }
 
-// signal wakes watchers; the caller holds c.mu.
-func (c *Cluster) signal() {
+// wakeWatchers wakes watchers; the caller holds c.mu.
+func (c *Cluster) wakeWatchers() {
 	close(c.changed)
 	c.changed = make(chan struct{})
 }

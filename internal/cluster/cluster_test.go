@@ -141,7 +141,7 @@ func TestConvergeUpdateLeave(t *testing.T) {
 		sees(t, n.Cluster, "a b c")
 	}
 	for i, m := range nodes[2].Members() {
-		if m.Gossip != nodes[i].Addr() || m.Host != "127.0.0.1" || !m.Has("worker") || m.Slots != 1 || m.Version != "test" {
+		if m.Gossip != nodes[i].Addr() || m.Host != "127.0.0.1" || !m.HasRole("worker") || m.Slots != 1 || m.Version != "test" {
 			t.Errorf("c sees %+v", m)
 		}
 	}
@@ -173,7 +173,7 @@ func TestConvergeUpdateLeave(t *testing.T) {
 
 // A node that crashes is detected. It may return under the same ID at another address, or without any seeds.
 func TestCrash(t *testing.T) {
-	testrun.Slow(t, "gossip has to take a node for dead")
+	testrun.SkipUnlessSlow(t, "gossip has to take a node for dead")
 	t.Parallel()
 	a := start(t, config("a"))
 	b := start(t, config("b", a.Addr()))
@@ -199,7 +199,7 @@ func TestCrash(t *testing.T) {
 
 // TestCut partitions two nodes until each considers the other gone, and then heals the partition.
 func TestCut(t *testing.T) {
-	testrun.Slow(t, "gossip has to take a node for dead")
+	testrun.SkipUnlessSlow(t, "gossip has to take a node for dead")
 	t.Parallel()
 	pa, pb := newProxy(t), newProxy(t)
 	cfg := config("a")
@@ -314,7 +314,7 @@ func TestMissing(t *testing.T) {
 	c.lost["c"] = lostMember{"10.0.0.3:1", now.Add(-time.Minute)}
 	c.lost["d"] = lostMember{"10.0.0.4:1", now.Add(-2 * lostFor)}
 	c.lost["e"] = lostMember{"10.0.0.2:1", now} // the lost member "e" had the address that member "b" now uses
-	got := c.missing([]string{"10.0.0.3:1", "10.0.0.2:1", "10.0.0.1:1", c.Addr()}, now)
+	got := c.missingAddresses([]string{"10.0.0.3:1", "10.0.0.2:1", "10.0.0.1:1", c.Addr()}, now)
 	if want := "[10.0.0.1:1 10.0.0.3:1]"; fmt.Sprint(got) != want {
 		t.Errorf("calls %v, want %v", got, want)
 	}
@@ -379,7 +379,7 @@ func TestCallsAreShared(t *testing.T) {
 	for _, members := range []int{1, 5, callers, 100, 1000} {
 		calls := 0
 		for range rounds * members {
-			calls += len(share([]string{"10.0.0.1:7946"}, members, r.IntN))
+			calls += len(pickTargets([]string{"10.0.0.1:7946"}, members, r.IntN))
 		}
 		if want := rounds * min(members, callers); members <= callers && calls != want || calls < want*9/10 || calls > want*11/10 {
 			t.Errorf("%d members: %d calls in %d rounds, want about %d", members, calls, rounds, want)

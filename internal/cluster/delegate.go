@@ -122,7 +122,7 @@ func (d *delegate) recordMember(n *memberlist.Node) {
 	defer d.mu.Unlock()
 	d.others[n.Name], d.accepted[n.Name] = m, string(n.Meta)
 	delete(d.lost, n.Name)
-	(*Cluster)(d).signal()
+	(*Cluster)(d).wakeWatchers()
 }
 
 // NotifyLeave implements memberlist.EventDelegate. The callback does not distinguish a graceful leave from a failure,
@@ -146,7 +146,7 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) {
 		delete(d.lost, oldest)
 	}
 	d.lost[n.Name] = lostMember{addr: n.Address(), at: time.Now()}
-	(*Cluster)(d).signal()
+	(*Cluster)(d).wakeWatchers()
 }
 
 // debugWriter forwards memberlist's log output at debug level.

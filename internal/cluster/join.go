@@ -41,7 +41,7 @@ func (c *Cluster) join(ctx context.Context, list *memberlist.Memberlist) error {
 		}
 		if err == nil || len(targets) > 0 {
 			var reached int
-			reached, err = c.call(ctx, list, targets)
+			reached, err = c.exchangeMembers(ctx, list, targets)
 			if reached > 0 {
 				c.logger.Info("joined the cluster", "seeds", reached, "members", len(c.Members()))
 				close(c.joined)
@@ -69,11 +69,11 @@ func (c *Cluster) rejoin(ctx context.Context, list *memberlist.Memberlist) {
 	if err != nil {
 		c.logger.Debug("seeds could not be resolved", "error", err)
 	}
-	targets := share(c.missing(seeds, time.Now()), len(c.Members()), rand.IntN)
+	targets := pickTargets(c.missingAddresses(seeds, time.Now()), len(c.Members()), rand.IntN)
 	if len(targets) == 0 {
 		return
 	}
-	reached, err := c.call(ctx, list, targets)
+	reached, err := c.exchangeMembers(ctx, list, targets)
 	switch {
 	case reached > 0:
 		c.logger.Info("reached nodes that were away", "called", len(targets), "reached", reached)
@@ -89,15 +89,15 @@ func (c *Cluster) rejoin(ctx context.Context, list *memberlist.Memberlist) {
 // nodes with it.
 const callers = 8
 
-// share returns the random subset of targets that this member contacts in this round, given the number of members. It
+// pickTargets returns the random subset of targets that this member contacts in this round, given the number of members. It
 // reuses the storage of targets.
-func share(targets []string, members int, intN func(int) int) []string {
+func pickTargets(targets []string, members int, intN func(int) int) []string {
 	return slices.DeleteFunc(targets, func(string) bool { return intN(members) >= callers })
 }
 
-// missing returns the sorted addresses of the seeds and departed nodes that are not in the member list. It forgets
+// missingAddresses returns the sorted addresses of the seeds and departed nodes that are not in the member list. It forgets
 // nodes that departed more than lostFor ago.
-func (c *Cluster) missing(seeds []string, now time.Time) []string {
+func (c *Cluster) missingAddresses(seeds []string, now time.Time) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	present := map[string]bool{c.addr: true}
@@ -148,9 +148,9 @@ func (c *Cluster) seeds(ctx context.Context) ([]string, error) {
 	return out, errs
 }
 
-// call exchanges member lists with each address, and returns how many answered. If some fail, it returns one of their
+// exchangeMembers exchanges member lists with each address, and returns how many answered. If some fail, it returns one of their
 // errors, and prefers a refusal to other failures.
-func (c *Cluster) call(ctx context.Context, list *memberlist.Memberlist, addrs []string) (int, error) {
+func (c *Cluster) exchangeMembers(ctx context.Context, list *memberlist.Memberlist, addrs []string) (int, error) {
 	errs := make([]error, len(addrs))
 	var g errgroup.Group
 	g.SetLimit(callAtOnce)
@@ -180,7 +180,7 @@ func (c *Cluster) call(ctx context.Context, list *memberlist.Memberlist, addrs [
 		if apart != nil && strings.Contains(err.Error(), apart.Error()) {
 			err = apart
 		} else {
-			err = explain(err)
+			err = explainJoinError(err)
 		}
 		if worst == nil || errors.Is(err, tidemill.ErrDenied) || errors.Is(err, tidemill.ErrInvalid) {
 			worst = err
@@ -189,9 +189,9 @@ func (c *Cluster) call(ctx context.Context, list *memberlist.Memberlist, addrs [
 	return reached, worst
 }
 
-// explain converts memberlist's text-only error for a failed call into an error with a kind and a remedy. The result
+// explainJoinError converts memberlist's text-only error for a failed call into an error with a kind and a remedy. The result
 // contains no addresses.
-func explain(err error) error {
+func explainJoinError(err error) error {
 	text := err.Error()
 	has := func(s string) bool { return strings.Contains(text, s) }
 	switch {

@@ -34,14 +34,14 @@ type Member struct {
 	Gossip         string // gossip address; set by this package, and ignored on input
 }
 
-// Has reports whether the member has a role.
-func (m Member) Has(role string) bool { return slices.Contains(m.Roles, role) }
+// HasRole reports whether the member has a role.
+func (m Member) HasRole(role string) bool { return slices.Contains(m.Roles, role) }
 
 // maxMeta is memberlist's size limit for metadata, which must fit in a UDP packet with the rest of the message.
 const maxMeta = 512
 
-// meta is the wire format of Member. Addresses on Host are written as ":port".
-type meta struct {
+// memberMetadata is the wire format of Member. Addresses on Host are written as ":port".
+type memberMetadata struct {
 	Roles    string `json:"r,omitempty"` // comma-separated roles
 	Host     string `json:"h,omitempty"`
 	RPC      string `json:"c,omitempty"`
@@ -60,7 +60,7 @@ type meta struct {
 
 // encode returns the wire metadata of m. It returns an error if m is invalid or too large.
 func encode(m Member) ([]byte, error) {
-	if err := check(m); err != nil {
+	if err := validateMember(m); err != nil {
 		return nil, err
 	}
 	short := func(addr string) string {
@@ -74,7 +74,7 @@ func encode(m Member) ([]byte, error) {
 	if lowest == m.Protocols.Max {
 		lowest = 0
 	}
-	b, err := json.Marshal(meta{
+	b, err := json.Marshal(memberMetadata{
 		Roles: strings.Join(m.Roles, ","), Host: m.Host, RPC: short(m.RPC), GRPC: short(m.GRPC), HTTP: short(m.HTTP),
 		Stream: short(m.Stream), NoStore: m.NoStore, Slots: m.Slots, Version: m.Version, Protocol: m.Protocols.Max, Lowest: lowest, Cluster: m.Cluster,
 		Began: m.Began, Follows: m.Follows,
@@ -91,7 +91,7 @@ func encode(m Member) ([]byte, error) {
 
 // decode parses metadata that was written by encode, in this release or another.
 func decode(id string, b []byte) (Member, error) {
-	var w meta
+	var w memberMetadata
 	if len(b) > maxMeta {
 		return Member{}, tidemill.Invalid("the description of node %.80q has %d bytes, more than %d", "", id, len(b), maxMeta)
 	}
@@ -115,10 +115,10 @@ func decode(id string, b []byte) (Member, error) {
 	if w.Roles != "" {
 		m.Roles = strings.Split(w.Roles, ",")
 	}
-	return m, check(m)
+	return m, validateMember(m)
 }
 
-func check(m Member) error {
+func validateMember(m Member) error {
 	if m.ID == "" || len(m.ID) > 128 || strings.ContainsAny(m.ID, "/ \t\r\n") {
 		return tidemill.Invalid("%.80q cannot be a node's ID", "use 1 to 128 characters without spaces and slashes", m.ID)
 	}

@@ -61,7 +61,7 @@ func TestDescriptions(t *testing.T) {
 		t.Errorf("got %+v, %v", m, err)
 	}
 	// A later release may publish unknown keys.
-	if m, err := decode("x", []byte(`{"r":"ps","z":{"new":1}}`)); err != nil || !m.Has("ps") || m.Has("p") {
+	if m, err := decode("x", []byte(`{"r":"ps","z":{"new":1}}`)); err != nil || !m.HasRole("ps") || m.HasRole("p") {
 		t.Errorf("got %+v, %v", m, err)
 	}
 }

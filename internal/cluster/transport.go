@@ -77,8 +77,8 @@ func resolve(host string) (net.IP, error) {
 	return ips[0], nil
 }
 
-// advertised returns the IP address and port that other nodes should use to reach the sockets.
-func advertised(tr *transport, host string, port int, advertise string) (net.IP, int, error) {
+// advertisedAddress returns the IP address and port that other nodes should use to reach the sockets.
+func advertisedAddress(tr *transport, host string, port int, advertise string) (net.IP, int, error) {
 	if advertise != "" {
 		h, p, err := net.SplitHostPort(advertise)
 		n, perr := strconv.ParseUint(p, 10, 16)
@@ -139,7 +139,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	if err != nil {
 		return nil, err
 	}
-	c := &call{Conn: conn, closed: make(chan struct{})}
+	c := &outgoingConn{Conn: conn, closed: make(chan struct{})}
 	go func() {
 		select {
 		case <-t.ended:
@@ -150,15 +150,15 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	return c, nil
 }
 
-// call is an outgoing connection, which hangUp closes.
-type call struct {
+// outgoingConn is an outgoing connection, which hangUp closes.
+type outgoingConn struct {
 	net.Conn
 	once   sync.Once
 	closed chan struct{}
 }
 
 // Close implements net.Conn.
-func (c *call) Close() error {
+func (c *outgoingConn) Close() error {
 	c.once.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }

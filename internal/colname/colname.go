@@ -71,8 +71,8 @@ func (s Set) Find(name string) (column string, ok bool) {
 	return name, false
 }
 
-// Of returns the names of a schema's columns, in order.
-func Of(schema *arrow.Schema) []string {
+// FromSchema returns the names of a schema's columns, in order.
+func FromSchema(schema *arrow.Schema) []string {
 	names := make([]string, schema.NumFields())
 	for i := range names {
 		names[i] = schema.Field(i).Name

@@ -51,9 +51,9 @@ type Census struct {
 	alike  map[string]map[string]int
 	time   string          // name of the event-time column
 	late   []time.Duration // delay between each row's event time and its arrival; Add does not merge these delays
-	order  order
-	others int               // number of records of types that the job does not read
-	texts  map[string]*texts // by column
+	order  disorderCounter
+	others int                              // number of records of types that the job does not read
+	texts  map[string]*suspiciousTextCounts // by column
 
 	// Tolerated is how far a row's time may lie before those of earlier rows in its partition; 0 means any distance.
 	Tolerated time.Duration
@@ -66,11 +66,11 @@ type Census struct {
 
 // New returns an empty census of the named columns. time is the name of the event-time column, or "" if there is none.
 func New(names []string, time string) *Census {
-	return &Census{names: names, time: time, values: map[string]int{}, gone: map[string]map[int]int{}, alike: map[string]map[string]int{}, texts: map[string]*texts{}}
+	return &Census{names: names, time: time, values: map[string]int{}, gone: map[string]map[int]int{}, alike: map[string]map[string]int{}, texts: map[string]*suspiciousTextCounts{}}
 }
 
-// fold lowercases a name and removes all but letters and digits, so that different spellings of it compare equal.
-func fold(name string) string {
+// normalizeName lowercases a name and removes all but letters and digits, so that different spellings of it compare equal.
+func normalizeName(name string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsLetter(r) || unicode.IsDigit(r) {
 			return unicode.ToLower(r)
@@ -85,7 +85,7 @@ func (c *Census) Count(p int, rows arrow.RecordBatch) {
 	c.rows += n
 	fields, has := rows.Schema().Fields(), make([][]bool, rows.NumCols())
 	for i, f := range fields {
-		has[i] = present(rows.Column(i))
+		has[i] = presenceMask(rows.Column(i))
 		for _, v := range has[i] {
 			if v {
 				c.values[f.Name]++
@@ -108,7 +108,7 @@ func (c *Census) Count(p int, rows arrow.RecordBatch) {
 			}
 		}
 		for i, f := range fields {
-			if i == at || fold(f.Name) != fold(name) || slices.Contains(c.names, f.Name) {
+			if i == at || normalizeName(f.Name) != normalizeName(name) || slices.Contains(c.names, f.Name) {
 				continue
 			}
 			for row := range n {
@@ -123,8 +123,8 @@ func (c *Census) Count(p int, rows arrow.RecordBatch) {
 	}
 }
 
-// present reports for each row whether it has a value. An empty string counts as missing.
-func present(a arrow.Array) []bool {
+// presenceMask reports for each row whether it has a value. An empty string counts as missing.
+func presenceMask(a arrow.Array) []bool {
 	out := make([]bool, a.Len())
 	text, _ := a.(*array.String)
 	for i := range out {
@@ -150,14 +150,14 @@ func (c *Census) Add(now *Census) {
 	}
 }
 
-// Late records the delay between a row's event time and its arrival.
-func (c *Census) Late(d time.Duration) { c.late = append(c.late, d) }
+// RecordArrivalDelay records the delay between a row's event time and its arrival.
+func (c *Census) RecordArrivalDelay(d time.Duration) { c.late = append(c.late, d) }
 
 // Rows returns the number of rows counted.
 func (c *Census) Rows() int { return c.rows }
 
-// share returns the fraction of c's rows that have a value in a column.
-func (c *Census) share(column string) float64 {
+// presentShare returns the fraction of c's rows that have a value in a column.
+func (c *Census) presentShare(column string) float64 {
 	if c.rows == 0 {
 		return 0
 	}
@@ -172,7 +172,7 @@ func (c *Census) Findings(past *Census) []Finding {
 	}
 	for _, name := range c.names {
 		if alike := c.alike[name]; len(alike) > 0 {
-			other := slices.MaxFunc(sorted(alike), func(a, b string) int { return alike[a] - alike[b] })
+			other := slices.MaxFunc(sortedKeys(alike), func(a, b string) int { return alike[a] - alike[b] })
 			column(name, "column %q is missing in %d of the newest %d rows, which have %q instead: did a producer rename it? The job reads only %q", name, alike[other], c.rows, other, name)
 			continue
 		}
@@ -180,7 +180,7 @@ func (c *Census) Findings(past *Census) []Finding {
 		for _, n := range c.gone[name] {
 			gone += n
 		}
-		switch share := past.share(name); {
+		switch share := past.presentShare(name); {
 		case gone >= minGoneRows && share*float64(gone) >= minExpectedValues:
 			instead := ""
 			if near := tidemill.Nearest(name, c.newColumns(past)); near != "" {
@@ -200,7 +200,7 @@ func (c *Census) Findings(past *Census) []Finding {
 // past.
 func (c *Census) newColumns(past *Census) []string {
 	var out []string
-	for _, name := range sorted(c.values) {
+	for _, name := range sortedKeys(c.values) {
 		if !slices.Contains(c.names, name) && past.values[name] == 0 {
 			out = append(out, name)
 		}
@@ -210,14 +210,14 @@ func (c *Census) newColumns(past *Census) []string {
 
 // timeFindings reports event times that are implausibly far from their rows' arrival times.
 func (c *Census) timeFindings() []Finding {
-	if f, ok := c.disorder(); ok {
+	if f, ok := c.disorderFindings(); ok {
 		return []Finding{f}
 	}
 	if len(c.late) == 0 {
 		return nil
 	}
 	slices.Sort(c.late)
-	if f, ok := c.shifted(); ok {
+	if f, ok := c.timeZoneFindings(); ok {
 		return []Finding{f}
 	}
 	ahead, _ := slices.BinarySearch(c.late, -clockSlack)
@@ -232,9 +232,9 @@ func (c *Census) timeFindings() []Finding {
 	return nil
 }
 
-// shifted reports event times that differ from their rows' arrival by a time-zone offset. It uses the rows with the
+// timeZoneFindings reports event times that differ from their rows' arrival by a time-zone offset. It uses the rows with the
 // shortest delay, because in a live stream these arrive almost at once, whereas other rows may have waited.
-func (c *Census) shifted() (Finding, bool) {
+func (c *Census) timeZoneFindings() (Finding, bool) {
 	const soon = 3 * time.Minute
 	if c.Near == nil {
 		return Finding{}, false
@@ -268,7 +268,7 @@ func formatLong(d time.Duration) string {
 	return d.Round(time.Second).String()
 }
 
-func sorted(m map[string]int) []string {
+func sortedKeys(m map[string]int) []string {
 	names := make([]string, 0, len(m))
 	for name := range m {
 		names = append(names, name)

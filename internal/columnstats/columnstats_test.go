@@ -93,7 +93,7 @@ func TestExpectedWait(t *testing.T) {
 			c := New(nil, "ts")
 			c.Expected, c.Near = expected, func(time.Duration) string { return "Etc/GMT+2" }
 			for range 100 {
-				c.Late(wait + time.Second)
+				c.RecordArrivalDelay(wait + time.Second)
 			}
 			if got := c.timeFindings(); len(got) != want {
 				t.Errorf("%v late, %v expected: %v", wait, expected, got)

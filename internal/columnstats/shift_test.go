@@ -30,7 +30,7 @@ func TestShifted(t *testing.T) {
 			n.Near = func(ahead time.Duration) string { return "Near/" + ahead.String() }
 		}
 		for i := range 1000 {
-			n.Late(c.lag(i))
+			n.RecordArrivalDelay(c.lag(i))
 		}
 		found := n.Findings(New(nil, ""))
 		if c.want == "" {

@@ -18,8 +18,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Topic names the dead-letter topic of a job. It has one partition.
-func Topic(job string) string { return job + ".dead" }
+// TopicName names the dead-letter topic of a job. It has one partition.
+func TopicName(job string) string { return job + ".dead" }
 
 // ReplayTopic returns the name of the topic from which a job reads the dead letters that are sent back to training.
 // lineage distinguishes jobs that had the same name. The topic has one partition.
@@ -61,8 +61,8 @@ var fields = []arrow.Field{
 
 const prefix = "dead_"
 
-// Has reports whether s is the schema of a dead-letter topic.
-func Has(s *arrow.Schema) bool {
+// IsLetterSchema reports whether s is the schema of a dead-letter topic.
+func IsLetterSchema(s *arrow.Schema) bool {
 	for _, f := range fields {
 		at := s.FieldIndices(f.Name)
 		if len(at) != 1 || !arrow.TypeEqual(s.Field(at[0]).Type, f.Type) {
@@ -75,7 +75,7 @@ func Has(s *arrow.Schema) bool {
 // CheckColumns returns tidemill.ErrInvalid if a job's topic has a column whose name is reserved for dead-letter topics.
 // The error names the column.
 func CheckColumns(s *arrow.Schema) error {
-	if Has(s) {
+	if IsLetterSchema(s) {
 		return nil
 	}
 	for _, f := range fields {
@@ -174,7 +174,7 @@ func Row(topic *arrow.Schema, l Letter, row arrow.RecordBatch, mem memory.Alloca
 
 // Read returns one letter per row, or nil if the rows are not from a dead-letter topic. Text and bytes are copied.
 func Read(rows arrow.RecordBatch) ([]Letter, error) {
-	if !Has(rows.Schema()) {
+	if !IsLetterSchema(rows.Schema()) {
 		return nil, nil
 	}
 	cols := make([]arrow.Array, len(fields))

@@ -57,7 +57,7 @@ func TestLetters(t *testing.T) {
 			rec = row(mem, text, "1.5", "a")
 		}
 		topic := Schema(nil, own)
-		if !Has(topic) || CheckColumns(topic) != nil || CheckColumns(own) != nil {
+		if !IsLetterSchema(topic) || CheckColumns(topic) != nil || CheckColumns(own) != nil {
 			rt.Fatal("a dead-letter topic is not known as one")
 		}
 		if rec != nil {
@@ -70,7 +70,7 @@ func TestLetters(t *testing.T) {
 		}
 		out := Row(topic, l, rec, mem)
 		defer out.Release()
-		fit, err := rows.NewFitter(topic, mem).Fit(out)
+		fit, err := rows.NewSchemaConverter(topic, mem).Fit(out)
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -117,7 +117,7 @@ func TestReadRefuses(t *testing.T) {
 
 func TestTopicNames(t *testing.T) {
 	job := strings.Repeat("j", MaxJobLength)
-	for _, name := range []string{Topic(job), ReplayTopic(job, "0123456789abcdef"), ReplayTopic("j", "")} {
+	for _, name := range []string{TopicName(job), ReplayTopic(job, "0123456789abcdef"), ReplayTopic("j", "")} {
 		if err := source.CheckName("topic", name); err != nil {
 			t.Error(err)
 		}

@@ -10,15 +10,15 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// A Box writes letters to a dead-letter topic or a replay topic. It is not safe for concurrent use.
-type Box struct {
+// A Writer writes letters to a dead-letter topic or a replay topic. It is not safe for concurrent use.
+type Writer struct {
 	topic  source.Topic
 	schema *arrow.Schema
 }
 
 // Open opens the named topic for dead letters, and creates it if it does not exist. The argument own is the schema of
-// the rejected rows. The caller closes the Box.
-func Open(ctx context.Context, stream source.Stream, name string, own *arrow.Schema) (*Box, error) {
+// the rejected rows. The caller closes the Writer.
+func Open(ctx context.Context, stream source.Stream, name string, own *arrow.Schema) (*Writer, error) {
 	topic, err := stream.Create(ctx, name, 0, nil)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		topic, err = stream.Create(ctx, name, 1, Schema(nil, own))
@@ -27,31 +27,31 @@ func Open(ctx context.Context, stream source.Stream, name string, own *arrow.Sch
 		return nil, err
 	}
 	info, err := topic.Info(ctx)
-	if err == nil && !Has(info.Schema) {
+	if err == nil && !IsLetterSchema(info.Schema) {
 		err = tidemill.Invalid("topic %q exists but is not a dead-letter topic", "rename the topic or the job", name)
 	}
 	if err != nil {
 		topic.Close()
 		return nil, err
 	}
-	return &Box{topic, info.Schema}, nil
+	return &Writer{topic, info.Schema}, nil
 }
 
 // Close closes the topic.
-func (b *Box) Close() error { return b.topic.Close() }
+func (b *Writer) Close() error { return b.topic.Close() }
 
 // Info returns the topic's current schema and offsets.
-func (b *Box) Info(ctx context.Context) (source.Info, error) { return b.topic.Info(ctx) }
+func (b *Writer) Info(ctx context.Context) (source.Info, error) { return b.topic.Info(ctx) }
 
 // LastKey returns the last append key with the given prefix, or "" if there is none.
-func (b *Box) LastKey(ctx context.Context, prefix string) (string, error) {
+func (b *Writer) LastKey(ctx context.Context, prefix string) (string, error) {
 	return b.topic.LastKey(ctx, 0, prefix)
 }
 
 // Put appends a letter with its row, which may be nil, and returns its offset. It first adds any columns of the row
 // that the topic lacks.
-func (b *Box) Put(ctx context.Context, l Letter, row arrow.RecordBatch, key string) (int64, error) {
-	if err := b.widen(ctx, row); err != nil {
+func (b *Writer) Put(ctx context.Context, l Letter, row arrow.RecordBatch, key string) (int64, error) {
+	if err := b.addMissingColumns(ctx, row); err != nil {
 		return 0, err
 	}
 	rec := Row(b.schema, l, row, nil)
@@ -60,8 +60,8 @@ func (b *Box) Put(ctx context.Context, l Letter, row arrow.RecordBatch, key stri
 	return rng.First, err
 }
 
-// widen adds to the topic any columns of row that it lacks. row may be nil.
-func (b *Box) widen(ctx context.Context, row arrow.RecordBatch) error {
+// addMissingColumns adds to the topic any columns of row that it lacks. row may be nil.
+func (b *Writer) addMissingColumns(ctx context.Context, row arrow.RecordBatch) error {
 	if row == nil {
 		return nil
 	}

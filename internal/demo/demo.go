@@ -116,26 +116,26 @@ type ServedRow struct {
 	Prediction float32
 }
 
-// run is the state of one demo.
-type run struct {
+// demoRun is the state of one demo.
+type demoRun struct {
 	cfg   Config
 	model string
 	job   *spec.Document
 
 	mu       sync.Mutex
-	appended []stamp // times of the appends, in ascending order of offset
+	appended []appendTime // times of the appends, in ascending order of offset
 	live     []liveEvent
 	served   []ServedRow
 	labels   []float64
 	answers  [][]float32 // served prediction of each row; nil if no version answered
 	newest   [][]float32 // the newest version's prediction of each row; nil if there was no version
-	behind   Behind
+	behind   LagTracker
 	requests int64
 	failed   int64
 	firstErr string
 }
 
-type stamp struct {
+type appendTime struct {
 	next int64 // end offset of the append
 	at   time.Time
 }
@@ -167,7 +167,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 	if cfg.change != nil {
 		cfg.change(doc.Spec)
 	}
-	r := &run{cfg: cfg, model: doc.Spec.Model, job: doc}
+	r := &demoRun{cfg: cfg, model: doc.Spec.Model, job: doc}
 	n, err := node.New(node.Config{
 		DataDir: cfg.DataDir, Gossip: "-", Stream: "-", Slots: 2, Logger: cfg.Logger, ServePoll: 100 * time.Millisecond,
 		Judge:   judge.Events{Decided: cfg.Decided},
@@ -198,7 +198,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 			return err
 		}
 		doc.Spec.Train.End = tidemill.Cut{int64(total)}
-		if err := submit(gctx, n, func(t *jobs.Service) error {
+		if err := withJobService(gctx, n, func(t *jobs.Service) error {
 			_, err := t.SubmitSpec(gctx, doc)
 			return err
 		}); err != nil {
@@ -214,14 +214,14 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 		watched := make(chan struct{})
 		go func() {
 			defer close(watched)
-			r.watch(watch, n, start)
+			r.watchProgress(watch, n, start)
 		}()
 		defer func() { stopWatch(); <-watched }()
-		each := replayed{n: n, topic: topic, client: oipclient.New(conn), columns: requestColumns(m, in.Schema), labels: in.Labels, start: start}
+		each := chunkContext{n: n, topic: topic, client: oipclient.New(conn), columns: requestColumns(m, in.Schema), labels: in.Labels, start: start}
 		each.newest = newNewest(n.Bucket(), r.model, m.Memory)
 		fctx, unfollow := context.WithCancel(gctx)
 		followed := make(chan error, 1)
-		go func() { followed <- each.newest.follow(fctx) }()
+		go func() { followed <- each.newest.followVersions(fctx) }()
 		left := total
 		err = in.Each(chunkRows, func(rec arrow.RecordBatch) error {
 			if left <= 0 {
@@ -232,13 +232,13 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 				defer rec.Release()
 			}
 			left -= int(rec.NumRows())
-			return r.replay(gctx, &each, rec)
+			return r.predictThenAppend(gctx, &each, rec)
 		})
 		unfollow()
 		if err := errors.Join(err, <-followed); err != nil {
 			return err
 		}
-		if err := r.finish(gctx, n); err != nil {
+		if err := r.awaitDecisions(gctx, n); err != nil {
 			return err
 		}
 		stopWatch()
@@ -260,8 +260,8 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 // chunkRows is the number of rows per request and per append.
 const chunkRows = 20
 
-// submit waits until a trainer leads, and then calls f with its job service.
-func submit(ctx context.Context, n *node.Node, f func(*jobs.Service) error) error {
+// withJobService waits until a trainer leads, and then calls f with its job service.
+func withJobService(ctx context.Context, n *node.Node, f func(*jobs.Service) error) error {
 	for {
 		if t := n.Jobs(); t != nil && t.Leads() {
 			return f(t)
@@ -272,25 +272,25 @@ func submit(ctx context.Context, n *node.Node, f func(*jobs.Service) error) erro
 	}
 }
 
-func (r *run) onLive(_ string, version int64, cut tidemill.Cut, at time.Time) {
+func (r *demoRun) onLive(_ string, version int64, cut tidemill.Cut, at time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.live = append(r.live, liveEvent{version, cut.Rows(), at})
 }
 
-// replayed holds the objects that replay needs for every chunk of rows.
-type replayed struct {
+// chunkContext holds the objects that replay needs for every chunk of rows.
+type chunkContext struct {
 	n       *node.Node
 	topic   source.Topic
 	client  *oipclient.Client
 	columns []string // names of the columns in a request
 	labels  func(arrow.RecordBatch) ([]float64, error)
-	newest  *newest
+	newest  *ungatedPredictor
 	start   time.Time
 }
 
-// replay requests predictions for a chunk of rows, and then appends the chunk.
-func (r *run) replay(ctx context.Context, e *replayed, rec arrow.RecordBatch) error {
+// predictThenAppend requests predictions for a chunk of rows, and then appends the chunk.
+func (r *demoRun) predictThenAppend(ctx context.Context, e *chunkContext, rec arrow.RecordBatch) error {
 	due := e.start.Add(time.Duration(float64(len(r.served)) / float64(r.cfg.Rate) * float64(time.Second)))
 	if d := time.Until(due); d > 0 && !retry.Sleep(ctx, d) {
 		return ctx.Err()
@@ -332,7 +332,7 @@ func (r *run) replay(ctx context.Context, e *replayed, rec arrow.RecordBatch) er
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.appended = append(r.appended, stamp{rng.Next, time.Now()})
+	r.appended = append(r.appended, appendTime{rng.Next, time.Now()})
 	r.recordLag()
 	r.served = append(r.served, served...)
 	r.answers, r.newest = append(r.answers, answers...), append(r.newest, newest...)
@@ -350,23 +350,23 @@ func (r *run) replay(ctx context.Context, e *replayed, rec arrow.RecordBatch) er
 }
 
 // recordLag records the lag of the rows that the serving version was trained on. The caller holds r.mu.
-func (r *run) recordLag() {
+func (r *demoRun) recordLag() {
 	if k := len(r.live); k > 0 {
-		r.behind.Note(r.live[k-1].cut, int64(len(r.served)))
+		r.behind.RecordProgress(r.live[k-1].cut, int64(len(r.served)))
 	}
 }
 
-// watch reports progress until ctx ends.
-func (r *run) watch(ctx context.Context, n *node.Node, start time.Time) {
+// watchProgress reports progress until ctx ends.
+func (r *demoRun) watchProgress(ctx context.Context, n *node.Node, start time.Time) {
 	if r.cfg.Progress == nil {
 		return
 	}
 	for retry.Sleep(ctx, 500*time.Millisecond) {
-		r.progress(ctx, n, start)
+		r.reportProgress(ctx, n, start)
 	}
 }
 
-func (r *run) progress(ctx context.Context, n *node.Node, start time.Time) {
+func (r *demoRun) reportProgress(ctx context.Context, n *node.Node, start time.Time) {
 	t := n.Jobs()
 	if t == nil {
 		return
@@ -387,8 +387,8 @@ func (r *run) progress(ctx context.Context, n *node.Node, start time.Time) {
 	r.cfg.Progress(p)
 }
 
-// finish waits until everything is trained and every candidate has its decision.
-func (r *run) finish(ctx context.Context, n *node.Node) error {
+// awaitDecisions waits until everything is trained and every candidate has its decision.
+func (r *demoRun) awaitDecisions(ctx context.Context, n *node.Node) error {
 	for {
 		t := n.Jobs()
 		if t != nil {
@@ -399,7 +399,7 @@ func (r *run) finish(ctx context.Context, n *node.Node) error {
 					return fmt.Errorf("the job is %s: %s", st.State, st.Reason)
 				case tidemill.JobFinished:
 					if !t.Busy(r.model) {
-						return r.settle(ctx, n)
+						return r.awaitLastChampion(ctx, n)
 					}
 				}
 			}
@@ -413,8 +413,8 @@ func (r *run) finish(ctx context.Context, n *node.Node) error {
 // judgeTimeout limits the wait for the judge, which stays busy as long as a model has rivals or imports.
 const judgeTimeout = 30 * time.Second
 
-// settle waits until the judge has scored the last rows, and the last champion serves.
-func (r *run) settle(ctx context.Context, n *node.Node) error {
+// awaitLastChampion waits until the judge has scored the last rows, and the last champion serves.
+func (r *demoRun) awaitLastChampion(ctx context.Context, n *node.Node) error {
 	for began := time.Now(); ; {
 		if t, j := n.Jobs(), n.Judge(); t != nil && j != nil && (!j.Busy(r.model) || time.Since(began) > judgeTimeout) {
 			if st, err := t.Status(ctx, r.model); err == nil && n.Serving().Live(r.model) == st.Champion {
@@ -429,8 +429,8 @@ func (r *run) settle(ctx context.Context, n *node.Node) error {
 
 // freshness returns the seconds from the append of a version's newest event until the version served. The caller holds
 // r.mu.
-func (r *run) freshness(e liveEvent) float64 {
-	i, _ := slices.BinarySearchFunc(r.appended, e.cut, func(s stamp, cut int64) int {
+func (r *demoRun) freshness(e liveEvent) float64 {
+	i, _ := slices.BinarySearchFunc(r.appended, e.cut, func(s appendTime, cut int64) int {
 		if s.next < cut {
 			return -1
 		}
@@ -442,7 +442,7 @@ func (r *run) freshness(e liveEvent) float64 {
 	return e.at.Sub(r.appended[i].at).Seconds()
 }
 
-func (r *run) result(ctx context.Context, n *node.Node, start time.Time) (*Result, error) {
+func (r *demoRun) result(ctx context.Context, n *node.Node, start time.Time) (*Result, error) {
 	elapsed := time.Since(start)
 	t := n.Jobs()
 	if t == nil {
@@ -490,17 +490,17 @@ func (r *run) result(ctx context.Context, n *node.Node, start time.Time) (*Resul
 		res.Versions = append(res.Versions, vr)
 	}
 	label := &r.job.Spec.Label
-	res.ServedLogLoss, res.ServedAccuracy = score(label, r.labels, r.answers)
-	res.NewestLogLoss, res.NewestAccuracy = score(label, r.labels, r.newest)
+	res.ServedLogLoss, res.ServedAccuracy = lossAndAccuracy(label, r.labels, r.answers)
+	res.NewestLogLoss, res.NewestAccuracy = lossAndAccuracy(label, r.labels, r.newest)
 	r.recordLag()
 	res.BehindP50, res.BehindP90 = r.behind.Quantile(0.5, int64(len(r.served))), r.behind.Quantile(0.9, int64(len(r.served)))
-	res.FreshnessP50, res.FreshnessP90 = r.quantile(0.5), r.quantile(0.9)
+	res.FreshnessP50, res.FreshnessP90 = r.freshnessQuantile(0.5), r.freshnessQuantile(0.9)
 	return res, nil
 }
 
-// quantile returns a quantile of the freshness of all examples. It returns nil if the quantile falls among the examples
+// freshnessQuantile returns a quantile of the freshness of all examples. It returns nil if the quantile falls among the examples
 // that no serving version was trained on. The caller holds r.mu.
-func (r *run) quantile(q float64) *float64 {
+func (r *demoRun) freshnessQuantile(q float64) *float64 {
 	if len(r.appended) == 0 {
 		return nil
 	}

@@ -19,7 +19,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	goleak.VerifyTestMain(m)
 }
 
@@ -30,7 +30,7 @@ func TestServedIsWhatWasPublished(t *testing.T) {
 	for name, rate := range map[string]int{"intrusion": 2000, "power": 3000} {
 		t.Run(name, func(t *testing.T) {
 			if name == "power" {
-				testrun.Slow(t, "a second demo")
+				testrun.SkipUnlessSlow(t, "a second demo")
 			}
 			w, err := Find(name)
 			if err != nil {
@@ -70,7 +70,7 @@ func checkParity(ctx context.Context, t *testing.T, n *node.Node, w Workload, r 
 	defer in.Close()
 	scorers := map[int64]*predict.Scorer{}
 	at, compared, wrong := 0, 0, 0
-	err = chunks(in, chunkRows, func(rec arrow.RecordBatch) error {
+	err = forEachChunk(in, chunkRows, func(rec arrow.RecordBatch) error {
 		if at >= len(r.Served) {
 			return nil
 		}

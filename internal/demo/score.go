@@ -34,9 +34,9 @@ func correct(task string, y float64, p []float64) bool {
 	return (p[0] >= 0.5) == (y > 0)
 }
 
-// score returns the mean loss and the accuracy of answers. A row without an answer gets the baseline's prediction.
-func score(label *tidemill.LabelSpec, labels []float64, answers [][]float32) (loss, accuracy float64) {
-	constant, n := predict.ConstantOf(label, labels).Means(), 0.0
+// lossAndAccuracy returns the mean loss and the accuracy of answers. A row without an answer gets the baseline's prediction.
+func lossAndAccuracy(label *tidemill.LabelSpec, labels []float64, answers [][]float32) (loss, accuracy float64) {
+	constant, n := predict.NewConstantBaseline(label, labels).Means(), 0.0
 	p := make([]float64, len(constant))
 	for i, y := range labels {
 		if y != y {
@@ -55,33 +55,33 @@ func score(label *tidemill.LabelSpec, labels []float64, answers [][]float32) (lo
 	return loss / max(1, n), accuracy / max(1, n)
 }
 
-// Behind collects the lag of each row. The lag is the number of later rows that were appended before a version trained
+// LagTracker collects the lag of each row. The lag is the number of later rows that were appended before a version trained
 // on that row began to serve.
-type Behind struct {
+type LagTracker struct {
 	known int64 // number of rows that a serving version has been trained on
-	of    []lag
+	of    []lagSample
 }
 
-type lag struct{ rows, behind int64 }
+type lagSample struct{ rows, behind int64 }
 
-// Note records the progress of the serving version. The argument cut is the number of rows that the version was trained
+// RecordProgress records the progress of the serving version. The argument cut is the number of rows that the version was trained
 // on, and the second argument is the number of rows in the topic at that time.
-func (l *Behind) Note(cut, there int64) {
+func (l *LagTracker) RecordProgress(cut, there int64) {
 	for ; l.known < min(cut, there); l.known++ {
 		behind := there - l.known - 1
 		if n := len(l.of); n > 0 && l.of[n-1].behind == behind {
 			l.of[n-1].rows++
 			continue
 		}
-		l.of = append(l.of, lag{1, behind})
+		l.of = append(l.of, lagSample{1, behind})
 	}
 }
 
 // Quantile returns a quantile of the lag over all rows. It returns nil if the quantile falls among the rows that no
 // serving version was trained on.
-func (l *Behind) Quantile(q float64, all int64) *int64 {
+func (l *LagTracker) Quantile(q float64, all int64) *int64 {
 	sorted := slices.Clone(l.of)
-	slices.SortFunc(sorted, func(a, b lag) int { return int(a.behind - b.behind) })
+	slices.SortFunc(sorted, func(a, b lagSample) int { return int(a.behind - b.behind) })
 	left := int64(q * float64(all))
 	for _, g := range sorted {
 		if left < g.rows {

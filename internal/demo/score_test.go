@@ -9,11 +9,11 @@ import (
 
 // A row's lag is measured at the first serving version that was trained on it, even if an older version serves later.
 func TestBehind(t *testing.T) {
-	var b Behind
-	b.Note(0, 10)  // no row has been trained on yet
-	b.Note(4, 10)  // rows 0 to 3 have the lags 9 to 6
-	b.Note(2, 12)  // an older version serves again
-	b.Note(12, 12) // rows 4 to 11 have the lags 7 to 0
+	var b LagTracker
+	b.RecordProgress(0, 10)  // no row has been trained on yet
+	b.RecordProgress(4, 10)  // rows 0 to 3 have the lags 9 to 6
+	b.RecordProgress(2, 12)  // an older version serves again
+	b.RecordProgress(12, 12) // rows 4 to 11 have the lags 7 to 0
 	for _, c := range []struct {
 		q    float64
 		all  int64
@@ -39,7 +39,7 @@ func TestScore(t *testing.T) {
 		{tidemill.LabelSpec{Type: tidemill.Regression}, []float64{2, 4, none}, [][]float32{{2}, nil, {9}}, 0.25, 0},
 		{tidemill.LabelSpec{Type: tidemill.Multiclass, Classes: []string{"a", "b", "c"}}, []float64{0, 1, 2}, [][]float32{{1, 0, 0}, {0.25, 0.5, 0.25}, nil}, (math.Ln2 + math.Log(3)) / 3, 1},
 	} {
-		loss, right := score(&c.label, c.labels, c.answers)
+		loss, right := lossAndAccuracy(&c.label, c.labels, c.answers)
 		if math.Abs(loss-c.loss) > 1e-9 || math.Abs(right-c.right) > 1e-9 {
 			t.Errorf("%s: loss %v, right %v; want %v, %v", c.label.Type, loss, right, c.loss, c.right)
 		}

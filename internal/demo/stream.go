@@ -33,7 +33,7 @@ func (w Workload) stream() (*Stream, func(), error) {
 	}
 	return &Stream{
 		Schema: rows.Schema(), Job: doc, Rows: w.Rows,
-		Each: func(n int, f func(arrow.RecordBatch) error) error { return chunks(rows, n, f) },
+		Each: func(n int, f func(arrow.RecordBatch) error) error { return forEachChunk(rows, n, f) },
 		Labels: func(rec arrow.RecordBatch) ([]float64, error) {
 			var in engine.Inputs
 			if err := m.Plan.Labels(&in, rec); err != nil {

@@ -22,7 +22,7 @@ type State struct {
 	Total    int64 // size of the disk; 0 if unknown, in which case only Limit applies
 }
 
-// Plan lists the actions that Decide chose for a State.
+// Plan lists the actions that PlanRetention chose for a State.
 type Plan struct {
 	// Bound is the number of bytes that topics may reserve: Limit, or less if the disk has less space.
 	Bound int64
@@ -49,20 +49,20 @@ const minSpare = 24 << 20
 // sharedSpare is the minimum space left free on a large disk that other files have nearly filled.
 const sharedSpare = 512 << 20
 
-// Spare returns the bytes of a disk that topics leave free: about a tenth, for snapshots, versions and the records
+// HeadroomBytes returns the bytes of a disk that topics leave free: about a tenth, for snapshots, versions and the records
 // needed to delete rows. The argument available is the space that other files do not use. If that space is small, as on
 // many laptops, the result is limited to half of it, or to sharedSpare if that is more.
-func Spare(total, available int64) int64 {
+func HeadroomBytes(total, available int64) int64 {
 	tenth := max(min(total/10, maxSpare), min(total/5, minSpare))
 	return min(tenth, max(available/2, sharedSpare))
 }
 
-// Decide returns the plan for a disk state. It is a pure function.
-func Decide(s State) Plan {
+// PlanRetention returns the plan for a disk state. It is a pure function.
+func PlanRetention(s State) Plan {
 	p := Plan{Bound: s.Limit}
 	if s.Total > 0 {
 		available := s.Stored + s.Free
-		p.Bound = max(0, min(p.Bound, available-Spare(s.Total, available)))
+		p.Bound = max(0, min(p.Bound, available-HeadroomBytes(s.Total, available)))
 	}
 	switch {
 	case s.Stored >= p.Bound/100*fullAt:

@@ -61,8 +61,8 @@ func (r *Reserve) Take() error {
 	return nil
 }
 
-// Give deletes the placeholder file if the disk is nearly full, and reports whether it did.
-func (r *Reserve) Give() bool {
+// ReleaseIfNearlyFull deletes the placeholder file if the disk is nearly full, and reports whether it did.
+func (r *Reserve) ReleaseIfNearlyFull() bool {
 	free, total, ok := NewQuota(r.dir, r.limit).Disk(0)
 	return ok && free < r.size(total) && os.Remove(r.file) == nil
 }

@@ -23,23 +23,23 @@ func TestDecide(t *testing.T) {
 		{"the same, with hardly anything left", State{Limit: 8000 * mb, Free: 600 * mb, Total: 500_000 * mb}, Plan{Bound: 88 * mb}},
 		{"no disk to ask", State{Limit: 100 * mb, Stored: 10 * mb, Free: 0}, Plan{Bound: 100 * mb}},
 	} {
-		if got := Decide(c.s); got != c.want {
+		if got := PlanRetention(c.s); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
 		}
 	}
-	if p := Decide(State{Limit: 100 * mb, Stored: 85 * mb, Reserved: 90 * mb}); p.Level != Tight || p.Drop < 14*mb || p.Drop > 16*mb {
+	if p := PlanRetention(State{Limit: 100 * mb, Stored: 85 * mb, Reserved: 90 * mb}); p.Level != Tight || p.Drop < 14*mb || p.Drop > 16*mb {
 		t.Errorf("above the first mark: %+v", p)
 	}
-	if p := Decide(State{Limit: 100 * mb, Stored: 99 * mb, Reserved: 100 * mb}); p.Level != Full {
+	if p := PlanRetention(State{Limit: 100 * mb, Stored: 99 * mb, Reserved: 100 * mb}); p.Level != Full {
 		t.Errorf("above the second mark: %+v", p)
 	}
-	if p := Decide(State{Limit: 100 * mb, Stored: 60 * mb, Reserved: 96 * mb}); p.Settle != 18*mb {
+	if p := PlanRetention(State{Limit: 100 * mb, Stored: 60 * mb, Reserved: 96 * mb}); p.Settle != 18*mb {
 		t.Errorf("a partition may need what another one has reserved: %+v", p)
 	}
-	if p := Decide(State{Limit: 200 * mb, Stored: 60 * mb, Reserved: 70 * mb, Free: -10 * mb, Total: 100 * mb}); p.Bound != 30*mb || p.Drop < 35*mb {
+	if p := PlanRetention(State{Limit: 200 * mb, Stored: 60 * mb, Reserved: 70 * mb, Free: -10 * mb, Total: 100 * mb}); p.Bound != 30*mb || p.Drop < 35*mb {
 		t.Errorf("more in use than there is: %+v", p)
 	}
-	if p := Decide(State{Limit: 20 * mb, Stored: 50 * mb, Reserved: 64 * mb}); p.Level != Full || p.Settle != 44*mb || p.Drop < 35*mb {
+	if p := PlanRetention(State{Limit: 20 * mb, Stored: 50 * mb, Reserved: 64 * mb}); p.Level != Full || p.Settle != 44*mb || p.Drop < 35*mb {
 		t.Errorf("a smaller limit than what is stored: %+v", p)
 	}
 }
@@ -54,11 +54,11 @@ func TestBoundLeavesRoom(t *testing.T) {
 		s.Reserved = s.Stored + rapid.Int64Range(0, 1<<40).Draw(t, "unused")
 		// other files take at least 1 byte, because a Total of 0 would mean an unknown disk size
 		s.Total = s.Stored + s.Free + rapid.Int64Range(1, 1<<40).Draw(t, "others")
-		p := Decide(s)
+		p := PlanRetention(s)
 		if p.Bound > s.Limit || p.Bound < 0 {
 			t.Fatalf("%+v: %+v", s, p)
 		}
-		if more := p.Bound - s.Stored; more > 0 && s.Free-more < Spare(s.Total, s.Stored+s.Free) {
+		if more := p.Bound - s.Stored; more > 0 && s.Free-more < HeadroomBytes(s.Total, s.Stored+s.Free) {
 			t.Fatalf("%+v: %+v leaves %d free", s, p, s.Free-more)
 		}
 		if (p.Drop > 0) != (p.Level > Roomy) && s.Stored > 100 {
@@ -83,7 +83,7 @@ func TestReserve(t *testing.T) {
 	if err != nil || st.Size() != r.size(total) {
 		t.Fatalf("%v %v", st, err)
 	}
-	if r.Give() {
+	if r.ReleaseIfNearlyFull() {
 		t.Error("the reserve was given away while there was room")
 	}
 }
@@ -102,7 +102,7 @@ func TestQuota(t *testing.T) {
 	for stored, want := range map[int64]int64{8 << 20: 90 << 20, 18 << 20: 80 << 20, 0: 90 << 20, 1 << 30: 98<<20 - 1<<30} {
 		q.mu.Lock()
 		// pretending that the last count took an hour prevents a recount
-		q.used, q.stored, q.counted, q.took = Used(dir), 8<<20, time.Now(), time.Hour
+		q.used, q.stored, q.counted, q.took = UsedBytes(dir), 8<<20, time.Now(), time.Hour
 		q.mu.Unlock()
 		if free, total, ok := q.Disk(stored); !ok || total != most || free != want {
 			t.Errorf("with %d stored: %d of %d are free, want %d", stored, free, total, want)
@@ -137,7 +137,7 @@ func TestCrowds(t *testing.T) {
 		{"one that fills", State{Free: 12 * gb, Total: 100 * gb}, Roomy, true},
 		{"no disk to ask", State{}, Roomy, false},
 	} {
-		if got := c.s.Crowds(c.level); got != c.want {
+		if got := c.s.MustDeleteVersions(c.level); got != c.want {
 			t.Errorf("%s: %v", c.name, got)
 		}
 	}

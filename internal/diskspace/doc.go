@@ -1,7 +1,7 @@
 // Package diskspace keeps a stream's disk from filling up.
 //
-// Given the stored and free bytes, Decide computes the space that topics may use, the bytes of old rows to delete, and
-// whether new rows still fit. Choose selects the rows to delete, and Topics reports which rows are retained and why.
+// Given the stored and free bytes, PlanRetention computes the space that topics may use, the bytes of old rows to delete, and
+// whether new rows still fit. Choose selects the rows to delete, and UsageByTopic reports which rows are retained and why.
 // Quota is a node's share of a disk. Reserve sets aside the space that a clean-up itself needs.
 //
 // Rows that a job has yet to train on are never deleted; new rows are rejected instead.

@@ -53,7 +53,7 @@ func (q *Quota) Disk(stored int64) (free, total int64, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if began := time.Now(); q.counted.IsZero() || began.Sub(q.counted) > max(countEvery, countShare*q.took) {
-		q.used, q.stored = Used(q.dir), stored
+		q.used, q.stored = UsedBytes(q.dir), stored
 		q.counted, q.took = began, time.Since(began)
 	}
 	left := q.limit - q.used - max(0, stored-q.stored) // ignore a decrease, because the files shrink only some time after rows are deleted
@@ -66,11 +66,11 @@ func (q *Quota) Disk(stored int64) (free, total int64, ok bool) {
 // Short reports whether free space is so low that a node should delete data before it starts to write.
 func (q *Quota) Short() bool {
 	free, total, ok := q.Disk(0)
-	return ok && free < Spare(total, free)/2
+	return ok && free < HeadroomBytes(total, free)/2
 }
 
-// Used returns the disk space of the files below dir, in bytes. It ignores files that are deleted during the walk.
-func Used(dir string) int64 {
+// UsedBytes returns the disk space of the files below dir, in bytes. It ignores files that are deleted during the walk.
+func UsedBytes(dir string) int64 {
 	const block = 4096
 	sum := int64(0)
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {

@@ -51,8 +51,8 @@ type Alarm struct {
 type Watch struct {
 	Unit    numtext.LossUnit // the unit in which alarms give losses
 	columns []string         // names of the watched columns; the label, if there is one, comes last
-	series  []*monitor
-	loss    *monitor
+	series  []*columnMonitor
+	loss    *columnMonitor
 	rows    int64
 	alarms  []Alarm
 }
@@ -78,7 +78,7 @@ func New(columns []string, label string, partitions int) *Watch {
 // lacks counts as missing in all its rows.
 func (w *Watch) Add(batch arrow.RecordBatch, losses []float32) []Alarm {
 	var raised []Alarm
-	raise := func(s *monitor, c *change, column string, at int) {
+	raise := func(s *columnMonitor, c *shareChange, column string, at int) {
 		if c == nil || c.evidence < evidencePerColumn*float64(max(minColumns, len(w.series)+1)) {
 			return
 		}
@@ -87,23 +87,23 @@ func (w *Watch) Add(batch arrow.RecordBatch, losses []float32) []Alarm {
 			return
 		}
 		d := s.distribution(column, c)
-		if !s.alarm(c) {
+		if !s.handleChange(c) {
 			return
 		}
 		raised = append(raised, Alarm{Column: column, Kind: c.kind(column), What: c.describe(column, w.Unit), Row: w.rows + int64(at) + 1, Distribution: d})
 	}
 	for i, name := range w.columns {
 		s := w.series[i]
-		read := func(int) value { return value{missing: true} }
+		read := func(int) columnValue { return columnValue{missing: true} }
 		if at := batch.Schema().FieldIndices(name); len(at) > 0 {
-			read = reader(batch.Column(at[0]))
+			read = valueReader(batch.Column(at[0]))
 		}
 		for row := range int(batch.NumRows()) {
 			raise(s, s.add(read(row)), name, row)
 		}
 	}
 	for row, x := range losses {
-		raise(w.loss, w.loss.add(value{x: float64(x)}), "", row)
+		raise(w.loss, w.loss.add(columnValue{x: float64(x)}), "", row)
 	}
 	w.rows += batch.NumRows()
 	w.alarms = slices.DeleteFunc(w.alarms, func(a Alarm) bool {
@@ -116,14 +116,14 @@ func (w *Watch) Add(batch arrow.RecordBatch, losses []float32) []Alarm {
 // Alarms returns the active alarms, in the order in which they were raised.
 func (w *Watch) Alarms() []Alarm { return slices.Clone(w.alarms) }
 
-// reader returns a function that reads the value of col in a given row.
-func reader(col arrow.Array) func(row int) value {
-	number := func(at func(int) float64) func(int) value {
-		return func(i int) value {
+// valueReader returns a function that reads the value of col in a given row.
+func valueReader(col arrow.Array) func(row int) columnValue {
+	number := func(at func(int) float64) func(int) columnValue {
+		return func(i int) columnValue {
 			if col.IsNull(i) || math.IsNaN(at(i)) {
-				return value{missing: true}
+				return columnValue{missing: true}
 			}
-			return value{x: at(i)}
+			return columnValue{x: at(i)}
 		}
 	}
 	switch c := col.(type) {
@@ -155,22 +155,22 @@ func reader(col arrow.Array) func(row int) value {
 		text = c.Value
 	}
 	integer := arrow.IsInteger(col.DataType().ID())
-	return func(i int) value {
+	return func(i int) columnValue {
 		if col.IsNull(i) {
-			return value{missing: true}
+			return columnValue{missing: true}
 		}
 		t := text(i)
 		if integer {
 			x, _ := strconv.ParseFloat(t, 64)
-			return value{x: x}
+			return columnValue{x: x}
 		}
 		if t == "" {
-			return value{missing: true}
+			return columnValue{missing: true}
 		}
 		if isDate(t) { // dates always change too, so they are treated like timestamps
-			return value{}
+			return columnValue{}
 		}
-		return value{x: float64(lengthOf(t)), word: xxh3.HashString(t), text: t}
+		return columnValue{x: float64(normalizedLength(t)), word: xxh3.HashString(t), text: t}
 	}
 }
 
@@ -183,9 +183,9 @@ func isDate(text string) bool {
 	return err == nil
 }
 
-// A change describes the tracked fraction of rows (the share) that deviates most from its history at the end of a block
+// A shareChange describes the tracked fraction of rows (the share) that deviates most from its history at the end of a block
 // of rows.
-type change struct {
+type shareChange struct {
 	evidence      float64
 	share         int
 	now, was      float64 // fraction of rows that the share counts, in this block and in earlier blocks
@@ -200,10 +200,10 @@ type change struct {
 	counts []float64 // the block's row counts, indexed by share
 }
 
-// changed compares the k-th tracked fraction of rows in the current block with its history.
-func (s *series) changed(k int) *change {
+// compareShare compares the k-th tracked fraction of rows in the current block with its history.
+func (s *blockStats) compareShare(k int) *shareChange {
 	n := float64(s.rows)
-	c := &change{share: k, now: s.count[k] / n, mean: s.average(), oldMean: s.mean, low: s.low, high: s.high, lo: s.lo, hi: s.hi, texts: s.texts, numbers: s.present > 0}
+	c := &shareChange{share: k, now: s.count[k] / n, mean: s.blockMean(), oldMean: s.mean, low: s.low, high: s.high, lo: s.lo, hi: s.hi, texts: s.texts, numbers: s.present > 0}
 	was := math.Sin(min(math.Pi/2, max(0, s.shares[k].mean/(2*math.Sqrt(n)))))
 	c.was, c.rose, c.counts = was*was, c.mean > c.oldMean, slices.Clone(s.count)
 	if first := bins + 2*len(s.edges) + 1; s.texts && k >= first {
@@ -215,7 +215,7 @@ func (s *series) changed(k int) *change {
 	return c
 }
 
-func (c *change) kind(column string) string {
+func (c *shareChange) kind(column string) string {
 	switch {
 	case column == "":
 		return Loss
@@ -227,16 +227,16 @@ func (c *change) kind(column string) string {
 	return Values
 }
 
-func percent(x float64) string { return strconv.FormatFloat(100*x, 'f', 0, 64) + " %" }
+func formatPercent(x float64) string { return strconv.FormatFloat(100*x, 'f', 0, 64) + " %" }
 
 // describe returns a sentence that describes the change to the user.
-func (c *change) describe(column string, u numtext.LossUnit) string {
+func (c *shareChange) describe(column string, u numtext.LossUnit) string {
 	share := func(what string) string {
-		return fmt.Sprintf("column %q %s in %s of the newest rows; before, in %s", column, what, percent(c.now), percent(c.was))
+		return fmt.Sprintf("column %q %s in %s of the newest rows; before, in %s", column, what, formatPercent(c.now), formatPercent(c.was))
 	}
 	switch {
 	case column == "":
-		return fmt.Sprintf("predictions have become worse: the %s is %.4g on the newest rows, and was %.4g before", u.Mean(), u.Of(c.mean), u.Of(c.oldMean))
+		return fmt.Sprintf("predictions have become worse: the %s is %.4g on the newest rows, and was %.4g before", u.Mean(), u.ConvertLoss(c.mean), u.ConvertLoss(c.oldMean))
 	case c.share == missing:
 		return share("is missing")
 	case c.share == repeated && c.now > c.was:
@@ -255,9 +255,9 @@ func (c *change) describe(column string, u numtext.LossUnit) string {
 	return fmt.Sprintf("column %q has different values than before: %.4g on average, and %.4g before", column, c.mean, c.oldMean)
 }
 
-// lengthOf returns the length of a text, in which a run of digits counts as one character. Serial ids thus keep their
+// normalizedLength returns the length of a text, in which a run of digits counts as one character. Serial ids thus keep their
 // length as they count up.
-func lengthOf(text string) (n int) {
+func normalizedLength(text string) (n int) {
 	inNumber := false
 	for i := range len(text) {
 		digit := '0' <= text[i] && text[i] <= '9'

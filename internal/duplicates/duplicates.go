@@ -48,19 +48,19 @@ func Check(ctx context.Context, topic source.Topic, info source.Info) (string, e
 	return c.warning(), nil
 }
 
-// copies holds the hashes of the sampled rows and of their cells.
-type copies struct {
+// rowHashes holds the hashes of the sampled rows and of their cells.
+type rowHashes struct {
 	schema *arrow.Schema
 	cells  [][]uint64 // cell hashes, indexed by column and row
 	rows   []uint64   // hash of each row, which is the sum of its cell hashes
 }
 
-func newCopies(schema *arrow.Schema) *copies {
-	return &copies{schema: schema, cells: make([][]uint64, schema.NumFields())}
+func newCopies(schema *arrow.Schema) *rowHashes {
+	return &rowHashes{schema: schema, cells: make([][]uint64, schema.NumFields())}
 }
 
 // add appends rows. The batch may have more columns than the schema, at its end.
-func (c *copies) add(rec arrow.RecordBatch) {
+func (c *rowHashes) add(rec arrow.RecordBatch) {
 	var (
 		reader feature.Reader
 		text   []byte
@@ -84,7 +84,7 @@ func (c *copies) add(rec arrow.RecordBatch) {
 	c.rows = append(c.rows, sums...)
 }
 
-func (c *copies) warning() string {
+func (c *rowHashes) warning() string {
 	first, pairs := make(map[uint64]int, len(c.rows)), map[[2]uint64]bool{}
 	inOrder := 0 // number of duplicates that follow the same row as their original did; each original counts once
 	for i, h := range c.rows {
@@ -113,7 +113,7 @@ func (c *copies) warning() string {
 }
 
 // idColumn returns a column whose values repeat almost only in copies, or "". It prefers texts and integers to times and measurements.
-func (c *copies) idColumn(distinct, copies int) (name string) {
+func (c *rowHashes) idColumn(distinct, copies int) (name string) {
 	for k, cells := range c.cells {
 		if 20*(distinct-len(slices.Compact(slices.Sorted(slices.Values(cells))))) > copies {
 			continue

@@ -52,7 +52,7 @@ const (
 	PacedSnapshots   Capability = 3 // a large job that has trained few rows skips periodic snapshots
 	GPUChoice        Capability = 3 // device: auto keeps a small model on CPUs
 	KafkaColumns     Capability = 3 // Kafka records get nested columns, deletes are skipped, and an unusable sample is refused
-	ModelFileRules   Capability = 3 // model files of other libraries are read by the current rules; see foreign.Model.Former
+	ModelFileRules   Capability = 3 // model files of other libraries are read by the current rules; see foreign.Model.LegacyInterpretation
 
 	EmptyIsNull     Capability = 4 // an empty text is also null in expressions, windows, ids and the keys of label joins
 	HiddenTies      Capability = 4 // a window over the label omits the rows with the current row's key and time
@@ -98,11 +98,11 @@ func (c Capability) Remedy() string {
 // Exists reports whether this program knows an edition.
 func Exists(rules int) bool { return rules >= tidemill.RulesBare && rules <= tidemill.RulesNow }
 
-// Stated reports whether a field in which 0 means "not given" names an edition.
-func Stated(rules int) bool { return rules > 0 }
+// IsSpecified reports whether a field in which 0 means "not given" names an edition.
+func IsSpecified(rules int) bool { return rules > 0 }
 
-// Knows reports whether a program whose newest edition is newest can run a job of the edition rules.
-func Knows(newest, rules int) bool { return newest >= rules }
+// CanRun reports whether a program whose newest edition is newest can run a job of the edition rules.
+func CanRun(newest, rules int) bool { return newest >= rules }
 
 // Same reports whether two jobs have the same edition.
 func Same(a, b int) bool { return a == b }

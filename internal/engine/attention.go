@@ -6,9 +6,9 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Attended describes a field whose ids are weighted by their relevance to the id of another field. Field, Target and
+// AttentionField describes a field whose ids are weighted by their relevance to the id of another field. Field, Target and
 // Strength are field indexes.
-type Attended struct {
+type AttentionField struct {
 	Field    int // index of the history field, which has up to Max ids, including repeats
 	Target   int // index of the candidate's field, which has exactly one id
 	Strength int // index of a field with one constant id, whose row is multiplied by the strength of the match
@@ -36,13 +36,13 @@ type Attention struct {
 // initialRelevance is the initial value of γ and β. An id that equals the target then has 55 times the weight of another.
 const initialRelevance = 4
 
-// Embeds reports whether an architecture has embeddings, which attention needs.
-func Embeds(kind string) bool {
+// HasEmbeddings reports whether an architecture has embeddings, which attention needs.
+func HasEmbeddings(kind string) bool {
 	return slices.Contains([]string{tidemill.FM, tidemill.MLP, tidemill.WideDeep, tidemill.DeepFM, tidemill.DLRM, tidemill.DCN}, kind)
 }
 
-// attention adds the tensors of the attended fields, if there are any.
-func (b *builder) attention() error {
+// addAttention adds the tensors of the attended fields, if there are any.
+func (b *planBuilder) addAttention() error {
 	fields := b.Shape.Attended
 	if len(fields) == 0 {
 		return nil
@@ -62,8 +62,8 @@ func (b *builder) attention() error {
 	for _, f := range fields {
 		positions += f.Max
 	}
-	a.Weights = b.tensor("attention", tidemill.Init{Kind: tidemill.InitConstant, Scale: initialRelevance}, len(fields), 2)
-	a.Positions = b.tensor("attention_positions", tidemill.Init{}, positions)
+	a.Weights = b.addTensor("attention", tidemill.Init{Kind: tidemill.InitConstant, Scale: initialRelevance}, len(fields), 2)
+	a.Positions = b.addTensor("attention_positions", tidemill.Init{}, positions)
 	b.Attention = a
 	return nil
 }

@@ -15,7 +15,7 @@ func ClipNorm(r *Result, limit float64) {
 		return
 	}
 	rough := 0.0 // a fast, approximate sum of squares suffices for most batches, whose norm is well below the limit
-	r.gradients(func(g []float32) {
+	r.forEachGradient(func(g []float32) {
 		sum := 0.0
 		for _, v := range g {
 			sum += float64(v) * float64(v)
@@ -25,7 +25,7 @@ func ClipNorm(r *Result, limit float64) {
 	if math.Sqrt(rough) < limit*(1-normTolerance) {
 		return
 	}
-	norm := math.Sqrt(r.squares())
+	norm := math.Sqrt(r.squaredGradientNorm())
 	if !(norm > limit) {
 		return
 	}
@@ -35,12 +35,12 @@ func ClipNorm(r *Result, limit float64) {
 // normTolerance exceeds the relative rounding error of a norm of up to 2³² values.
 const normTolerance = 1e-6
 
-// squares returns the sum of the squares of all gradients. The result does not depend on their order. Each square is
+// squaredGradientNorm returns the sum of the squares of all gradients. The result does not depend on their order. Each square is
 // exact in float64, and is split into multiples of two units that are so large that sums of these multiples are never
 // rounded (Demmel and Nguyen, Fast Reproducible Floating-Point Summation, ARITH 2013).
-func (r *Result) squares() float64 {
+func (r *Result) squaredGradientNorm() float64 {
 	n, most := 0, uint32(0) // n counts the gradients; the second variable holds the float32 bits of their largest magnitude
-	r.gradients(func(g []float32) {
+	r.forEachGradient(func(g []float32) {
 		n += len(g)
 		for _, v := range g {
 			most = max(most, math.Float32bits(v)&math.MaxInt32)
@@ -56,7 +56,7 @@ func (r *Result) squares() float64 {
 	// 2^(top+2·width-107).
 	coarse, fine := math.Ldexp(1, top+width-1), math.Ldexp(1.5, top+2*width-55)
 	var high, low float64
-	r.gradients(func(g []float32) {
+	r.forEachGradient(func(g []float32) {
 		h, l := high, low // copy the sums to local variables, which the compiler keeps in registers
 		for _, v := range g {
 			square := float64(v) * float64(v)
@@ -73,11 +73,11 @@ func (r *Result) squares() float64 {
 // gradients of the summed loss.
 func Scale(r *Result, f float32) {
 	level := kernel.Best()
-	r.gradients(func(g []float32) { level.Scale(g, f) })
+	r.forEachGradient(func(g []float32) { level.Scale(g, f) })
 }
 
-// gradients calls f for every gradient slice of r in order, tables first. It skips moving statistics.
-func (r *Result) gradients(f func(g []float32)) {
+// forEachGradient calls f for every gradient slice of r in order, tables first. It skips moving statistics.
+func (r *Result) forEachGradient(f func(g []float32)) {
 	for _, g := range r.RowGrads {
 		f(g)
 	}

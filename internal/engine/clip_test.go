@@ -56,18 +56,18 @@ func TestClipNormInAnyOrder(t *testing.T) {
 			exact.Add(exact, x.Mul(x, x))
 		}
 		want, _ := exact.Float64()
-		sum := (&Result{RowGrads: [][]float32{values}}).squares()
+		sum := (&Result{RowGrads: [][]float32{values}}).squaredGradientNorm()
 		if math.Abs(sum-want) > 0x1p-52*want {
 			t.Fatalf("squares add up to %v, want %v", sum, want)
 		}
 		shuffled := rapid.Permutation(values).Draw(t, "shuffled")
 		cut := rapid.IntRange(0, len(values)).Draw(t, "cut")
-		if other := (&Result{RowGrads: [][]float32{shuffled[:cut]}, DenseGrads: [][]float32{shuffled[cut:]}}).squares(); other != sum {
+		if other := (&Result{RowGrads: [][]float32{shuffled[:cut]}, DenseGrads: [][]float32{shuffled[cut:]}}).squaredGradientNorm(); other != sum {
 			t.Fatalf("in another order squares add up to %v in place of %v", other, sum)
 		}
 	})
 	for _, v := range []float32{float32(math.Inf(1)), float32(math.Inf(-1)), float32(math.NaN())} {
-		if sum := (&Result{RowGrads: [][]float32{{1, v, 2}}}).squares(); sum-sum == 0 {
+		if sum := (&Result{RowGrads: [][]float32{{1, v, 2}}}).squaredGradientNorm(); sum-sum == 0 {
 			t.Errorf("with %v squares add up to %v", v, sum)
 		}
 	}

@@ -5,19 +5,19 @@ import (
 	"sync/atomic"
 )
 
-// Cores is a budget of processor cores shared by the steppers of a process, so that together they do not use more
+// CoreBudget is a budget of processor cores shared by the steppers of a process, so that together they do not use more
 // goroutines than there are cores. A stepper counts its own core while it computes, and borrows idle ones. Results do
 // not depend on how many cores it gets. A nil *Cores has no cores to lend.
-type Cores struct {
+type CoreBudget struct {
 	n    int32
 	busy atomic.Int32
 }
 
 // NewCores returns a budget of n cores, or of 1 if n is smaller.
-func NewCores(n int) *Cores { return &Cores{n: int32(max(1, n))} }
+func NewCores(n int) *CoreBudget { return &CoreBudget{n: int32(max(1, n))} }
 
 // N returns the number of cores. It returns 1 if c is nil.
-func (c *Cores) N() int {
+func (c *CoreBudget) N() int {
 	if c == nil {
 		return 1
 	}
@@ -25,14 +25,14 @@ func (c *Cores) N() int {
 }
 
 // Enter marks the caller's own core as busy, even if no core is idle. Leave releases it.
-func (c *Cores) Enter() {
+func (c *CoreBudget) Enter() {
 	if c != nil {
 		c.busy.Add(1)
 	}
 }
 
 // Take borrows an idle core and reports whether there was one. Leave releases it.
-func (c *Cores) Take() bool {
+func (c *CoreBudget) Take() bool {
 	if c == nil {
 		return false
 	}
@@ -48,16 +48,16 @@ func (c *Cores) Take() bool {
 }
 
 // Leave releases one core.
-func (c *Cores) Leave() {
+func (c *CoreBudget) Leave() {
 	if c != nil {
 		c.busy.Add(-1)
 	}
 }
 
-// Spread calls work(0) on the caller's goroutine. For each idle core it makes one more call concurrently, with the
+// RunParallel calls work(0) on the caller's goroutine. For each idle core it makes one more call concurrently, with the
 // arguments 1, 2 and so on. The argument most limits the total number of calls. Spread waits for all calls and returns
 // their number. The calls must divide the work among themselves.
-func (c *Cores) Spread(most int, work func(hand int)) (hands int) {
+func (c *CoreBudget) RunParallel(most int, work func(hand int)) (hands int) {
 	c.Enter()
 	var others sync.WaitGroup
 	for hands = 1; hands < most && c.Take(); hands++ {

@@ -14,7 +14,7 @@ var Devices = []string{tidemill.DeviceAuto, tidemill.DeviceCPU, tidemill.DeviceC
 // UnsupportedOnGPU returns why the CUDA engine cannot compute the gradients of s, or "" if it can. Whatever that engine lacks is listed
 // here and nowhere else. Such a job is refused with device: cuda, and trains on CPUs with device: auto.
 func UnsupportedOnGPU(s *tidemill.Spec) string {
-	a, _ := AbilityOf(s.Engine)
+	a, _ := CapabilitiesOf(s.Engine)
 	switch {
 	case len(a.Accelerated) == 0:
 		return "engine " + s.Engine + " does not use the key device"

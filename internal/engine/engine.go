@@ -28,7 +28,7 @@ type Inputs struct {
 	Offsets []int32   // start of each field in IDs; has length N*Fields+1
 	Labels  []float32 // label of each example: 0 or 1, a number, or a class index; empty when predicting
 	Weights []float32 // weight of each example; empty means that all weights are 1
-	// Start holds the label statistics that define the constant baseline. Only a model wrapped in Starting reads it.
+	// Start holds the label statistics that define the constant baseline. Only a model wrapped in BaselineStartModel reads it.
 	Start Start
 	// HuberDelta overrides the model's Huber delta for this batch. 0 keeps the model's value.
 	HuberDelta float32
@@ -63,7 +63,7 @@ func (in *Inputs) Reset(fields, width int) {
 
 // Lookup lists the distinct ids that a batch needs from one table, and maps each occurrence of an id to its row.
 type Lookup struct {
-	Unique []uint64 // distinct ids, in order of first occurrence, or in shard order after Scratch.Sort
+	Unique []uint64 // distinct ids, in order of first occurrence, or in shard order after Scratch.SortByShard
 	Index  []int32  // position in Unique of each of Inputs.IDs; -1 if the id's field does not use the table
 }
 
@@ -88,14 +88,14 @@ type Result struct {
 	// Moving marks the entries of DenseGrads that are not gradients but the batch's contribution to a moving statistic
 	// (Exported.Momentum). It is nil if there are none.
 	Moving []bool
-	// Delta is the batch's encoded update to a Learner's state. It is nil for other models.
+	// Delta is the batch's encoded update to a StatefulModel's state. It is nil for other models.
 	Delta []byte
 	// Findings [N] is set by a model without a label. Its Losses are 1 for an alert, and otherwise 0.
-	Findings []Finding
+	Findings []AnomalyFinding
 }
 
-// Finding is what a model without a label has found in one example.
-type Finding struct {
+// AnomalyFinding is what a model without a label has found in one example.
+type AnomalyFinding struct {
 	// Reason identifies the largest reason of an alert: the number of its feature times the number of kinds, plus its kind.
 	Reason int
 	// Uncounted is true if a full table had no row for one of the example's values.
@@ -143,5 +143,5 @@ type Shape struct {
 	IsCross    []bool   // true for each field that is a feature cross; wide_deep uses crosses only in its wide part
 	IsMulti    []bool   // true for each field that can have several ids per example, such as a text; nil if no field can
 	Outputs    int      // number of classes for a multiclass label, otherwise 1
-	Attended   []Attended
+	Attended   []AttentionField
 }

@@ -19,7 +19,7 @@ type Scratch struct {
 	slots []uint32
 	size  int
 	uses  []bool
-	// Buffers of Sort. place holds each id's shard and later its sorted position, starts holds each shard's first
+	// Buffers of SortByShard. place holds each id's shard and later its sorted position, starts holds each shard's first
 	// position, and ids receives the sorted ids.
 	place  []int32
 	starts []int32
@@ -46,10 +46,10 @@ func BuildLookup(look *Lookup, scratch *Scratch, in *Inputs, uses func(field int
 		}
 	}
 	scratch.runs = append(scratch.runs, in.Fields)
-	scratch.begin(len(in.IDs))
-	defer scratch.end(look)
+	scratch.resetTable(len(in.IDs))
+	defer scratch.recordTableSize(look)
 	if every {
-		scratch.add(look, in.IDs, look.Index)
+		scratch.indexIDs(look, in.IDs, look.Index)
 		return
 	}
 	for i := range in.N {
@@ -57,7 +57,7 @@ func BuildLookup(look *Lookup, scratch *Scratch, in *Inputs, uses func(field int
 		for r, f := range scratch.runs[:len(scratch.runs)-1] {
 			lo, hi := at[f], at[scratch.runs[r+1]]
 			if scratch.uses[f] {
-				scratch.add(look, in.IDs[lo:hi], look.Index[lo:hi])
+				scratch.indexIDs(look, in.IDs[lo:hi], look.Index[lo:hi])
 				continue
 			}
 			for j := lo; j < hi; j++ {
@@ -80,9 +80,9 @@ func Lookups(look []Lookup, scratch *Scratch, in *Inputs, m Model) []Lookup {
 	return look
 }
 
-// Sort orders the distinct ids of a completed lookup by shard, for v shards. Within a shard they stay in order of first
+// SortByShard orders the distinct ids of a completed lookup by shard, for v shards. Within a shard they stay in order of first
 // occurrence. A parameter server then finds each shard's rows together, and can serve shards in parallel.
-func (s *Scratch) Sort(look *Lookup, v int) {
+func (s *Scratch) SortByShard(look *Lookup, v int) {
 	n := len(look.Unique)
 	s.place, s.starts, s.ids = Sized(s.place, n), Sized(s.starts, v+1), Sized(s.ids, n)
 	// copy the slices to local variables, which the compiler keeps in registers
@@ -112,8 +112,8 @@ func (s *Scratch) Sort(look *Lookup, v int) {
 // fewestSlots is the minimum size of the hash table.
 const fewestSlots = 16
 
-// begin sizes and clears the hash table for a call with at most n distinct ids.
-func (s *Scratch) begin(n int) {
+// resetTable sizes and clears the hash table for a call with at most n distinct ids.
+func (s *Scratch) resetTable(n int) {
 	size := fewestSlots
 	for size < 2*n && size < s.size {
 		size *= 2
@@ -122,8 +122,8 @@ func (s *Scratch) begin(n int) {
 	clear(s.slots)
 }
 
-// end records the hash table size that this call needed, as the estimate for the next call.
-func (s *Scratch) end(look *Lookup) {
+// recordTableSize records the hash table size that this call needed, as the estimate for the next call.
+func (s *Scratch) recordTableSize(look *Lookup) {
 	s.size = fewestSlots
 	for s.size < 2*(len(look.Unique)+addAtOnce) {
 		s.size *= 2
@@ -133,36 +133,36 @@ func (s *Scratch) end(look *Lookup) {
 // addAtOnce is the number of ids for which add reserves capacity at a time.
 const addAtOnce = 128
 
-// add writes the positions of ids in look.Unique to index, appending those that are new. At most half
+// indexIDs writes the positions of ids in look.Unique to index, appending those that are new. At most half
 // of the slots are ever filled.
-func (s *Scratch) add(look *Lookup, ids []uint64, index []int32) {
+func (s *Scratch) indexIDs(look *Lookup, ids []uint64, index []int32) {
 	for len(ids) > 0 {
 		n, more := len(look.Unique), min(len(ids), addAtOnce)
 		for 2*(n+more) > len(s.slots) {
-			s.double(look.Unique)
+			s.growTable(look.Unique)
 		}
 		unique := slices.Grow(look.Unique, more)[:n+more]
-		look.Unique = unique[:place(s.slots, unique, uint32(n), ids[:more], index)]
+		look.Unique = unique[:insertIDs(s.slots, unique, uint32(n), ids[:more], index)]
 		ids, index = ids[more:], index[more:]
 	}
 }
 
-// place is the inner loop of add, and requires enough capacity. unique holds n ids on entry; place returns the new
+// insertIDs is the inner loop of add, and requires enough capacity. unique holds n ids on entry; place returns the new
 // count.
 //
 // The CPU cannot predict whether an id is new, so no branch depends on that. Each id is first appended to unique, and
 // an empty slot is treated as pointing to that entry. The search thus always ends at an equal id.
-func place(slots []uint32, unique []uint64, n uint32, ids []uint64, index []int32) uint32 {
+func insertIDs(slots []uint32, unique []uint64, n uint32, ids []uint64, index []int32) uint32 {
 	mask := uint64(len(slots) - 1)
 	shift := uint(bits.LeadingZeros64(mask))
 	index = index[:len(ids)]
 	for j, id := range ids {
 		unique[n] = id
-		h := home(id, shift)
-		at := position(slots[h], n)
+		h := homeSlot(id, shift)
+		at := slotIndex(slots[h], n)
 		for unique[at] != id {
 			h = (h + 1) & mask
-			at = position(slots[h], n)
+			at = slotIndex(slots[h], n)
 		}
 		slots[h], index[j] = ^at, int32(at)
 		n += 1 - (at-n)>>31 // count the id without a branch if it is new, that is, if its position equals n
@@ -170,23 +170,25 @@ func place(slots []uint32, unique []uint64, n uint32, ids []uint64, index []int3
 	return n
 }
 
-// home returns the slot at which the search for an id begins, in a table of 2⁶⁴ >> shift slots.
-func home(id uint64, shift uint) uint64 { return (id ^ id>>32) * 0x9e3779b97f4a7c15 >> (shift & 63) }
+// homeSlot returns the slot at which the search for an id begins, in a table of 2⁶⁴ >> shift slots.
+func homeSlot(id uint64, shift uint) uint64 {
+	return (id ^ id>>32) * 0x9e3779b97f4a7c15 >> (shift & 63)
+}
 
-// position returns the index stored in a slot, or n if the slot is empty. It equals min(^slot, n), which the compiler
+// slotIndex returns the index stored in a slot, or n if the slot is empty. It equals min(^slot, n), which the compiler
 // would translate to a branch.
-func position(slot, n uint32) uint32 {
+func slotIndex(slot, n uint32) uint32 {
 	return ^slot & (n | uint32(-int64(slot)>>63))
 }
 
-// double doubles the size of the hash table and reinserts the distinct ids.
-func (s *Scratch) double(unique []uint64) {
+// growTable doubles the size of the hash table and reinserts the distinct ids.
+func (s *Scratch) growTable(unique []uint64) {
 	s.slots = Sized(s.slots, 2*len(s.slots))
 	clear(s.slots)
 	mask := uint64(len(s.slots) - 1)
 	shift := uint(bits.LeadingZeros64(mask))
 	for k, id := range unique {
-		h := home(id, shift)
+		h := homeSlot(id, shift)
 		for s.slots[h] != 0 {
 			h = (h + 1) & mask
 		}

@@ -135,7 +135,7 @@ func BenchmarkLookupOfClicks(b *testing.B) {
 	var scratch Scratch
 	for i := 0; b.Loop(); i++ {
 		BuildLookup(&look, &scratch, &batches[i%len(batches)], func(int) bool { return true })
-		scratch.Sort(&look, 64)
+		scratch.SortByShard(&look, 64)
 	}
 	b.ReportMetric(float64(len(look.Unique))/(rows*fields), "distinct/id")
 }
@@ -150,7 +150,7 @@ func TestSortLookup(t *testing.T) {
 			uses := rapid.SliceOfN(rapid.Bool(), in.Fields, in.Fields).Draw(t, "uses")
 			v := rapid.IntRange(1, 9).Draw(t, "shards")
 			BuildLookup(&look, &scratch, in, func(f int) bool { return uses[f] })
-			scratch.Sort(&look, v)
+			scratch.SortByShard(&look, v)
 			want := naiveLookup(in, uses)
 			order := slices.Clone(want.Unique)
 			slices.SortStableFunc(order, func(a, b uint64) int { return tidemill.ShardOf(a, v) - tidemill.ShardOf(b, v) })

@@ -177,12 +177,12 @@ func NewPlan(s *tidemill.Spec, shape Shape) (*Plan, error) {
 			"", shape.Fields, shape.Width, len(shape.IsCross))
 	}
 	if !slices.Contains(planned, a.Kind) {
-		return nil, unknown("architecture kind", a.Kind, planned)
+		return nil, unknownNameError("architecture kind", a.Kind, planned)
 	}
 	if err := p.setLoss(s); err != nil {
 		return nil, err
 	}
-	dim, hidden, err := sizes(a)
+	dim, hidden, err := layerSizes(a)
 	if err != nil {
 		return nil, err
 	}
@@ -203,40 +203,40 @@ func NewPlan(s *tidemill.Spec, shape Shape) (*Plan, error) {
 	case tidemill.Uniform:
 		initial = tidemill.Init{Kind: tidemill.InitUniform, Scale: float32(math.Sqrt(3) * scale)}
 	default:
-		return nil, unknown("distribution", a.Init, []string{tidemill.Normal, tidemill.Uniform})
+		return nil, unknownNameError("distribution", a.Init, []string{tidemill.Normal, tidemill.Uniform})
 	}
-	b := builder{Plan: p, maxRows: s.Train.MaxRows, initial: initial, norm: a.LayerNorm, dropout: float32(a.Dropout), zeroOutput: edition.BaselineStart.In(s.Rules)}
+	b := planBuilder{Plan: p, maxRows: s.Train.MaxRows, initial: initial, norm: a.LayerNorm, dropout: float32(a.Dropout), zeroOutput: edition.BaselineStart.In(s.Rules)}
 	switch a.Kind {
 	case tidemill.Linear, tidemill.Logistic, tidemill.Softmax:
-		b.wide("weights")
+		b.addWide("weights")
 	case tidemill.FM:
-		b.fm(dim)
+		b.addFM(dim)
 	case tidemill.MLP:
-		err = b.deep(b.embeddings(dim, func(int) bool { return true }), hidden)
+		err = b.addDeep(b.addEmbeddings(dim, func(int) bool { return true }), hidden)
 	case tidemill.WideDeep:
-		b.wide("wide")
-		err = b.deep(b.embeddings(dim, func(f int) bool { return !shape.IsCross[f] }), hidden)
+		b.addWide("wide")
+		err = b.addDeep(b.addEmbeddings(dim, func(f int) bool { return !shape.IsCross[f] }), hidden)
 	case tidemill.DeepFM:
-		b.fm(dim)
+		b.addFM(dim)
 		d := &Deep{Table: p.FM.Table, Skip: p.Outputs, Dim: p.Outputs * dim}
 		for f := range shape.Fields {
 			d.Fields = append(d.Fields, f)
 		}
-		err = b.deep(d, hidden)
+		err = b.addDeep(d, hidden)
 	case tidemill.DLRM:
-		err = b.dlrm(dim, a.Bottom, hidden)
+		err = b.addDLRM(dim, a.Bottom, hidden)
 	case tidemill.DCN:
-		if err = b.deep(b.embeddings(dim, all), hidden); err == nil {
-			err = b.cross(a.CrossLayers, a.Rank)
+		if err = b.addDeep(b.addEmbeddings(dim, allFields), hidden); err == nil {
+			err = b.addCrossLayers(a.CrossLayers, a.Rank)
 		}
 	}
 	if err == nil {
-		err = b.attention()
+		err = b.addAttention()
 	}
 	if err != nil {
 		return nil, err
 	}
-	p.Bias = b.tensor(BiasTensor, tidemill.Init{}, p.Outputs)
+	p.Bias = b.addTensor(BiasTensor, tidemill.Init{}, p.Outputs)
 	for _, t := range p.Tensors {
 		if t.Len() > maxTensor {
 			return nil, tidemill.Invalid("tensor %s of shape %v has more than %d values",
@@ -254,12 +254,12 @@ func (p *Plan) setLoss(s *tidemill.Spec) error {
 	}
 	byLabel, ok := natural[label]
 	if !ok {
-		return unknown("label type", label, []string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass})
+		return unknownNameError("label type", label, []string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass})
 	}
 	p.Loss = cmp.Or(s.Architecture.Loss, byLabel)
 	losses := []string{LossLogistic, LossSquared, LossHuber, LossSoftmax}
 	if !slices.Contains(losses, p.Loss) {
-		return unknown("loss", p.Loss, losses)
+		return unknownNameError("loss", p.Loss, losses)
 	}
 	switch {
 	case (p.Loss == LossSoftmax) != (label == tidemill.Multiclass):
@@ -298,11 +298,11 @@ func precision(name string) (kernel.Precision, error) {
 	case tidemill.BFloat16:
 		return kernel.BFloat16, nil
 	}
-	return 0, unknown("precision", name, []string{tidemill.Float32, tidemill.BFloat16, tidemill.TF32})
+	return 0, unknownNameError("precision", name, []string{tidemill.Float32, tidemill.BFloat16, tidemill.TF32})
 }
 
-// sizes returns the dimension of factors and embeddings and the widths of hidden layers.
-func sizes(a tidemill.Architecture) (dim int, hidden []int, err error) {
+// layerSizes returns the dimension of factors and embeddings and the widths of hidden layers.
+func layerSizes(a tidemill.Architecture) (dim int, hidden []int, err error) {
 	if dim = a.Dim; dim == 0 {
 		dim = defaultDim
 	}
@@ -312,11 +312,11 @@ func sizes(a tidemill.Architecture) (dim int, hidden []int, err error) {
 	if hidden = slices.Clone(a.Hidden); len(hidden) == 0 {
 		hidden = []int{64, 32}
 	}
-	return dim, hidden, widths("hidden", hidden)
+	return dim, hidden, validateWidths("hidden", hidden)
 }
 
-// widths validates a list of layer widths. key names the list in error messages.
-func widths(key string, layers []int) error {
+// validateWidths validates a list of layer widths. key names the list in error messages.
+func validateWidths(key string, layers []int) error {
 	if len(layers) > maxLayers {
 		return tidemill.Invalid("architecture.%s has %d layers", fmt.Sprintf("give at most %d", maxLayers), key, len(layers))
 	}
@@ -328,7 +328,7 @@ func widths(key string, layers []int) error {
 	return nil
 }
 
-func unknown(what, name string, known []string) error {
+func unknownNameError(what, name string, known []string) error {
 	remedy := fmt.Sprintf("use one of %v", known)
 	if near := tidemill.Nearest(name, known); near != "" && name != "" {
 		remedy = "did you mean " + near + "?"
@@ -336,8 +336,8 @@ func unknown(what, name string, known []string) error {
 	return tidemill.Invalid("unknown %s %q", remedy, what, name)
 }
 
-// builder adds parts to a plan.
-type builder struct {
+// planBuilder adds parts to a plan.
+type planBuilder struct {
 	*Plan
 	maxRows    int64
 	initial    tidemill.Init // initializer of factors and embeddings
@@ -346,8 +346,8 @@ type builder struct {
 	dropout    float32
 }
 
-// table adds a table over the chosen fields, or returns -1 when there are none.
-func (b *builder) table(name string, dim int, init tidemill.Init, uses func(f int) bool) int {
+// addTable adds a table over the chosen fields, or returns -1 when there are none.
+func (b *planBuilder) addTable(name string, dim int, init tidemill.Init, uses func(f int) bool) int {
 	fields := make([]bool, b.Shape.Fields)
 	for f := range fields {
 		fields[f] = uses(f)
@@ -360,8 +360,8 @@ func (b *builder) table(name string, dim int, init tidemill.Init, uses func(f in
 	return len(b.Tables) - 1
 }
 
-// tensor adds a tensor, or returns -1 when it would be empty.
-func (b *builder) tensor(name string, init tidemill.Init, shape ...int) int {
+// addTensor adds a tensor, or returns -1 when it would be empty.
+func (b *planBuilder) addTensor(name string, init tidemill.Init, shape ...int) int {
 	t := tidemill.TensorSpec{Name: name, Shape: shape, Init: init}
 	if t.Len() == 0 {
 		return -1
@@ -370,42 +370,42 @@ func (b *builder) tensor(name string, init tidemill.Init, shape ...int) int {
 	return len(b.Tensors) - 1
 }
 
-func all(int) bool { return true }
+func allFields(int) bool { return true }
 
-func (b *builder) wide(table string) {
+func (b *planBuilder) addWide(table string) {
 	b.Wide = &Wide{
-		Table: b.table(table, b.Outputs, tidemill.Init{}, all),
-		Dense: b.tensor("dense", tidemill.Init{}, b.Shape.Width, b.Outputs),
+		Table: b.addTable(table, b.Outputs, tidemill.Init{}, allFields),
+		Dense: b.addTensor("dense", tidemill.Init{}, b.Shape.Width, b.Outputs),
 	}
 }
 
-func (b *builder) fm(dim int) {
+func (b *planBuilder) addFM(dim int) {
 	k := b.Outputs
 	row := b.initial
 	row.From = k
 	b.FM = &FM{
 		Dim:          dim,
-		Table:        b.table("factors", k*(1+dim), row, all),
-		Dense:        b.tensor("dense", tidemill.Init{}, b.Shape.Width, k),
-		DenseFactors: b.tensor("dense_factors", b.initial, b.Shape.Width, k*dim),
+		Table:        b.addTable("factors", k*(1+dim), row, allFields),
+		Dense:        b.addTensor("dense", tidemill.Init{}, b.Shape.Width, k),
+		DenseFactors: b.addTensor("dense_factors", b.initial, b.Shape.Width, k*dim),
 	}
 }
 
-// embeddings returns a Deep with a table of its own over the chosen fields.
-func (b *builder) embeddings(dim int, uses func(f int) bool) *Deep {
+// addEmbeddings returns a Deep with a table of its own over the chosen fields.
+func (b *planBuilder) addEmbeddings(dim int, uses func(f int) bool) *Deep {
 	d := &Deep{Dim: dim}
 	for f := range b.Shape.Fields {
 		if uses(f) {
 			d.Fields = append(d.Fields, f)
 		}
 	}
-	d.Table = b.table("embeddings", dim, b.initial, uses)
+	d.Table = b.addTable("embeddings", dim, b.initial, uses)
 	return d
 }
 
-// deep adds the hidden layers and the head on top of d's embeddings. ReLU layers start with normal weights of variance
+// addDeep adds the hidden layers and the head on top of d's embeddings. ReLU layers start with normal weights of variance
 // 2/In (He et al., ICCV 2015) and zero biases. outputInit initializes the head.
-func (b *builder) deep(d *Deep, hidden []int) error {
+func (b *planBuilder) addDeep(d *Deep, hidden []int) error {
 	if b.Interaction == nil {
 		d.In = len(d.Fields)*d.Dim + b.Shape.Width
 	}
@@ -413,37 +413,37 @@ func (b *builder) deep(d *Deep, hidden []int) error {
 		return tidemill.Invalid("architecture kind %s has no input for its hidden layers",
 			"add a feature that is not a cross", b.Kind)
 	}
-	d.Layers, d.Dropout = b.layers("hidden", d.In, hidden, b.norm), b.dropout
+	d.Layers, d.Dropout = b.addReLULayers("hidden", d.In, hidden, b.norm), b.dropout
 	in := hidden[len(hidden)-1]
-	d.Head = b.tensor("head", b.outputInit(in), in, b.Outputs)
+	d.Head = b.addTensor("head", b.outputInit(in), in, b.Outputs)
 	b.Deep = d
 	return nil
 }
 
 // outputInit returns the initializer for weights that feed the scores without a further activation: zero if
 // b.zeroOutput is set, otherwise normal with variance 1/in.
-func (b *builder) outputInit(in int) tidemill.Init {
+func (b *planBuilder) outputInit(in int) tidemill.Init {
 	if b.zeroOutput {
 		return tidemill.Init{}
 	}
 	return tidemill.Init{Kind: tidemill.InitNormal, Scale: float32(math.Sqrt(1 / float64(in)))}
 }
 
-// layers adds a stack of ReLU layers.
-func (b *builder) layers(name string, in int, widths []int, norm bool) []Layer {
+// addReLULayers adds a stack of ReLU layers.
+func (b *planBuilder) addReLULayers(name string, in int, widths []int, norm bool) []Layer {
 	var layers []Layer
 	for i, out := range widths {
 		name := fmt.Sprintf("%s%d", name, i+1)
 		he := tidemill.Init{Kind: tidemill.InitNormal, Scale: float32(math.Sqrt(2 / float64(in)))}
 		l := Layer{
 			In: in, Out: out,
-			Weight: b.tensor(name, he, in, out),
-			Bias:   b.tensor(name+"_bias", tidemill.Init{}, out),
+			Weight: b.addTensor(name, he, in, out),
+			Bias:   b.addTensor(name+"_bias", tidemill.Init{}, out),
 			Gain:   -1, Shift: -1,
 		}
 		if norm {
-			l.Gain = b.tensor(name+"_gain", tidemill.Init{Kind: tidemill.InitConstant, Scale: 1}, out)
-			l.Shift = b.tensor(name+"_shift", tidemill.Init{}, out)
+			l.Gain = b.addTensor(name+"_gain", tidemill.Init{Kind: tidemill.InitConstant, Scale: 1}, out)
+			l.Shift = b.addTensor(name+"_shift", tidemill.Init{}, out)
 		}
 		layers = append(layers, l)
 		in = out
@@ -451,22 +451,22 @@ func (b *builder) layers(name string, in int, widths []int, norm bool) []Layer {
 	return layers
 }
 
-// dlrm adds DLRM's bottom layers and its deep part over the interactions.
-func (b *builder) dlrm(dim int, bottom, hidden []int) error {
+// addDLRM adds DLRM's bottom layers and its deep part over the interactions.
+func (b *planBuilder) addDLRM(dim int, bottom, hidden []int) error {
 	x := &Interaction{Dim: dim}
 	for f := range b.Shape.Fields {
 		x.Fields = append(x.Fields, f)
 	}
-	x.Table = b.table("embeddings", dim, b.initial, all)
+	x.Table = b.addTable("embeddings", dim, b.initial, allFields)
 	x.Vectors = len(x.Fields)
 	if b.Shape.Width > 0 {
 		if len(bottom) == 0 {
 			bottom = []int{64}
 		}
-		if err := widths("bottom", bottom); err != nil {
+		if err := validateWidths("bottom", bottom); err != nil {
 			return err
 		}
-		x.Bottom = b.layers("bottom", b.Shape.Width, append(slices.Clone(bottom), dim), false)
+		x.Bottom = b.addReLULayers("bottom", b.Shape.Width, append(slices.Clone(bottom), dim), false)
 		x.Vectors++
 		x.Out = dim
 	}
@@ -475,11 +475,11 @@ func (b *builder) dlrm(dim int, bottom, hidden []int) error {
 		return tidemill.Invalid("architecture kind dlrm has too few features to compute interactions", "add a second feature")
 	}
 	b.Interaction = x
-	return b.deep(&Deep{Table: -1, In: x.Out}, hidden)
+	return b.addDeep(&Deep{Table: -1, In: x.Out}, hidden)
 }
 
-// cross adds DCN's cross layers on the deep part's input.
-func (b *builder) cross(layers, rank int) error {
+// addCrossLayers adds DCN's cross layers on the deep part's input.
+func (b *planBuilder) addCrossLayers(layers, rank int) error {
 	layers = cmp.Or(layers, defaultCrossLayers)
 	in := b.Deep.In
 	switch {
@@ -494,15 +494,15 @@ func (b *builder) cross(layers, rank int) error {
 		name := fmt.Sprintf("cross%d", i+1)
 		l := CrossLayer{Rank: rank, Weight: -1, Left: -1, Right: -1}
 		if rank == 0 {
-			l.Weight = b.tensor(name, b.outputInit(in), in, in)
+			l.Weight = b.addTensor(name, b.outputInit(in), in, in)
 		} else {
-			l.Left = b.tensor(name+"_left", b.outputInit(in), in, rank)
-			l.Right = b.tensor(name+"_right", begin, rank, in)
+			l.Left = b.addTensor(name+"_left", b.outputInit(in), in, rank)
+			l.Right = b.addTensor(name+"_right", begin, rank, in)
 		}
-		l.Bias = b.tensor(name+"_bias", tidemill.Init{}, in)
+		l.Bias = b.addTensor(name+"_bias", tidemill.Init{}, in)
 		b.Cross.Layers = append(b.Cross.Layers, l)
 	}
-	b.Cross.Head = b.tensor("cross_head", b.outputInit(in), in, b.Outputs)
+	b.Cross.Head = b.addTensor("cross_head", b.outputInit(in), in, b.Outputs)
 	return nil
 }
 

@@ -14,21 +14,21 @@ type Diagnostics struct {
 	// ClassCurves has the one-vs-rest curves of the most frequent classes, in order of frequency.
 	ClassCurves []ClassCurve `json:"class_curves,omitempty"`
 	// Confidence is the calibration of the most probable class: True is the share of rows in which that class was correct.
-	Confidence []Bin `json:"confidence,omitempty"`
+	Confidence []CalibrationBin `json:"confidence,omitempty"`
 	// Fit groups the rows of a regression by their prediction, in rising order.
 	Fit []FitBin `json:"fit,omitempty"`
 	// Errors is the histogram of prediction minus label. The first and the last bin also count the rows beyond their bounds.
 	Errors []ErrorBin `json:"errors,omitempty"`
 	// Tracks is set by the caller, for a job with series. TrackShare is the share of the labels that their intervals are
 	// meant to hold, or 0 if they have none.
-	Tracks     []Track `json:"tracks,omitempty"`
-	TrackShare float64 `json:"track_share,omitempty"`
+	Tracks     []ForecastTrack `json:"tracks,omitempty"`
+	TrackShare float64         `json:"track_share,omitempty"`
 }
 
 // A ClassCurve is the curve of one class against all others.
 type ClassCurve struct {
-	Class string `json:"class"`
-	Curve Curve  `json:"curve"`
+	Class string         `json:"class"`
+	Curve ThresholdCurve `json:"curve"`
 }
 
 // A FitBin is a group of rows with similar predictions.
@@ -53,11 +53,11 @@ const (
 )
 
 // Diagnostics computes the chart data of a multiclass or regression model.
-func (s *Sheet) Diagnostics() Diagnostics {
+func (s *PredictionSet) Diagnostics() Diagnostics {
 	switch {
 	case s.Rows() == 0:
 	case s.label.Type == tidemill.Regression:
-		return Diagnostics{Fit: s.fit(), Errors: s.errorHistogram()}
+		return Diagnostics{Fit: s.regressionFitBins(), Errors: s.errorHistogram()}
 	case s.outputs > 1:
 		confidence := s.binary(func(p []float32) int { return slices.Index(p, slices.Max(p)) })
 		return Diagnostics{ClassCurves: s.classCurves(), Confidence: confidence.Result().Calibration}
@@ -65,8 +65,8 @@ func (s *Sheet) Diagnostics() Diagnostics {
 	return Diagnostics{}
 }
 
-// binary reduces a multiclass Sheet to a binary one. class picks the positive class of a row, given the row's probabilities.
-func (s *Sheet) binary(class func(probabilities []float32) int) *Sheet {
+// binary reduces a multiclass PredictionSet to a binary one. class picks the positive class of a row, given the row's probabilities.
+func (s *PredictionSet) binary(class func(probabilities []float32) int) *PredictionSet {
 	out := New(tidemill.LabelSpec{Type: tidemill.Binary})
 	for i, y := range s.labels {
 		p := s.predictions[i*s.outputs : (i+1)*s.outputs]
@@ -74,12 +74,12 @@ func (s *Sheet) binary(class func(probabilities []float32) int) *Sheet {
 		if k == int(y) {
 			label = 1
 		}
-		_ = out.Add(label, s.weight(i), p[k:k+1]) // Add cannot fail, because a binary Sheet always accepts one prediction
+		_ = out.Add(label, s.weight(i), p[k:k+1]) // Add cannot fail, because a binary PredictionSet always accepts one prediction
 	}
 	return out
 }
 
-func (s *Sheet) classCurves() (out []ClassCurve) {
+func (s *PredictionSet) classCurves() (out []ClassCurve) {
 	rows, classes := make([]int, s.outputs), make([]int, s.outputs)
 	for _, y := range s.labels {
 		rows[int(y)]++
@@ -90,15 +90,15 @@ func (s *Sheet) classCurves() (out []ClassCurve) {
 	slices.SortStableFunc(classes, func(a, b int) int { return rows[b] - rows[a] })
 	for _, k := range classes[:min(len(classes), maxClassCurves)] {
 		if c := s.binary(func([]float32) int { return k }).Curve(); c != nil {
-			out = append(out, ClassCurve{s.label.Classes[k], c.Thin(classCurvePoints)})
+			out = append(out, ClassCurve{s.label.Classes[k], c.Downsample(classCurvePoints)})
 		}
 	}
 	return out
 }
 
-// fit splits the rows into at most fitBins groups of similar size. Rows with equal predictions stay in one group.
-func (s *Sheet) fit() (out []FitBin) {
-	order := s.ranked(0)
+// regressionFitBins splits the rows into at most fitBins groups of similar size. Rows with equal predictions stay in one group.
+func (s *PredictionSet) regressionFitBins() (out []FitBin) {
+	order := s.rowsByProbability(0)
 	slices.Reverse(order)
 	size := int64((len(order) + fitBins - 1) / fitBins)
 	var bin FitBin
@@ -120,7 +120,7 @@ func (s *Sheet) fit() (out []FitBin) {
 }
 
 // errorHistogram spans the 1st to the 99th percentile of the errors, so that outliers do not push all other rows into one bin.
-func (s *Sheet) errorHistogram() []ErrorBin {
+func (s *PredictionSet) errorHistogram() []ErrorBin {
 	sorted, total := make([]float64, len(s.labels)), 0.0
 	for i := range sorted {
 		sorted[i], total = s.residual(i), total+s.weight(i)

@@ -30,7 +30,7 @@ const (
 	Missing = "–"
 )
 
-// A Grouping records the value of one column for each row of a Sheet. The zero value is ready to use.
+// A Grouping records the value of one column for each row of a PredictionSet. The zero value is ready to use.
 type Grouping struct {
 	index   map[string]int32 // maps each distinct value to its index in the slice values
 	values  []string
@@ -55,7 +55,7 @@ func (g *Grouping) Add(text string, number float64) {
 //
 // Numbers are put into at most bins bins of about equally many rows, in rising order; format prints their bounds. With bins 0, and for
 // other values, each value is a group, and the largest group comes first.
-func (g *Grouping) Groups(s *Sheet, bins int, format func(float64) string) (groups []Group, ungrouped int64) {
+func (g *Grouping) Groups(s *PredictionSet, bins int, format func(float64) string) (groups []Group, ungrouped int64) {
 	if bins == AutoBins {
 		bins = 0
 		if len(g.values) > unbinnedValues {
@@ -64,7 +64,7 @@ func (g *Grouping) Groups(s *Sheet, bins int, format func(float64) string) (grou
 	}
 	if sorted := slices.DeleteFunc(slices.Clone(g.numbers), math.IsNaN); bins > 0 && len(sorted) > 0 {
 		slices.Sort(sorted)
-		return g.binned(s, sorted, bins, format), 0
+		return g.groupByNumericBin(s, sorted, bins, format), 0
 	}
 	for at, rows := range g.members() {
 		if at < MaxGroups {
@@ -95,7 +95,7 @@ type GroupAUC struct {
 }
 
 // AUC computes the GroupAUC of the rows of s. It covers every distinct value, regardless of MaxGroups and of bins.
-func (g *Grouping) AUC(s *Sheet) (out GroupAUC) {
+func (g *Grouping) AUC(s *PredictionSet) (out GroupAUC) {
 	if s.label.Type == tidemill.Regression {
 		return out
 	}
@@ -114,9 +114,9 @@ func (g *Grouping) AUC(s *Sheet) (out GroupAUC) {
 	return out
 }
 
-// binned splits the rows of s into bins by their numeric value, and returns a Group for each bin. Equal numbers go to
+// groupByNumericBin splits the rows of s into bins by their numeric value, and returns a Group for each bin. Equal numbers go to
 // the same bin, and the remaining rows are divided evenly among the later bins.
-func (g *Grouping) binned(s *Sheet, sorted []float64, bins int, format func(float64) string) []Group {
+func (g *Grouping) groupByNumericBin(s *PredictionSet, sorted []float64, bins int, format func(float64) string) []Group {
 	var groups []Group
 	for rest := sorted; len(rest) > 0; {
 		left := bins - len(groups)
@@ -143,8 +143,8 @@ func (g *Grouping) binned(s *Sheet, sorted []float64, bins int, format func(floa
 	return groups
 }
 
-// subset returns a Sheet with the given rows of s.
-func (s *Sheet) subset(rows []int) *Sheet {
+// subset returns a PredictionSet with the given rows of s.
+func (s *PredictionSet) subset(rows []int) *PredictionSet {
 	out := New(s.label)
 	out.scores = s.scores
 	for _, i := range rows {

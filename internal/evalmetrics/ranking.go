@@ -31,7 +31,7 @@ type Ranking struct {
 
 // Ranking measures the order of the rows of s that have the same value. items may be nil. The result is nil for a multiclass
 // label, if a label is negative, or if no group can be measured.
-func (g *Grouping) Ranking(s *Sheet, items *Grouping) *Ranking {
+func (g *Grouping) Ranking(s *PredictionSet, items *Grouping) *Ranking {
 	if s.outputs > 1 || s.label.Type == tidemill.Multiclass || slices.ContainsFunc(s.labels, func(y float64) bool { return y < 0 }) {
 		return nil
 	}

@@ -22,8 +22,8 @@ import (
 
 // This file evaluates a model without a label. A label, if the rows have one, serves only to measure.
 
-// Budget holds the alerts that a model raises at one budget.
-type Budget struct {
+// BudgetAlerts holds the alerts that a model raises at one budget.
+type BudgetAlerts struct {
 	Budget tidemill.AlertBudget `json:"budget"`
 	Alerts int64                `json:"alerts"`
 	// Precision and Recall are nil without a label, and where they are undefined.
@@ -33,9 +33,9 @@ type Budget struct {
 	hits int64 // number of alerts that are anomalies
 }
 
-// alerts counts the alerts of a model without a label.
-type alerts struct {
-	budgets []Budget
+// alertCounter counts the alerts of a model without a label.
+type alertCounter struct {
+	budgets []BudgetAlerts
 	reasons map[anomaly.Cause]int64 // of the alerts at the job's own budget
 	counted bool                    // whether the version has learned the rows that are being read from its topic
 }
@@ -55,7 +55,7 @@ func (e *Evaluator) beginAlerts() error {
 	budgets := []tidemill.AlertBudget{100, 1000, 10_000, e.Spec.Anomalies.Alerts}
 	slices.Sort(budgets)
 	for _, b := range slices.Compact(budgets) {
-		e.alerts.budgets = append(e.alerts.budgets, Budget{Budget: b})
+		e.alerts.budgets = append(e.alerts.budgets, BudgetAlerts{Budget: b})
 	}
 	e.alerts.reasons = map[anomaly.Cause]int64{}
 	return nil
@@ -64,17 +64,17 @@ func (e *Evaluator) beginAlerts() error {
 // anomalyLabel returns the label by which a model without one is measured. schema is that of the rows.
 func (e *Evaluator) anomalyLabel(schema *arrow.Schema) (tidemill.LabelSpec, error) {
 	label := tidemill.LabelSpec{Column: e.Label, Type: tidemill.Binary, Negative: []string{"0"}}
-	for _, f := range feature.All(e.Spec) {
+	for _, f := range feature.WithImpliedFeatures(e.Spec) {
 		reads := []string{f.Column}
 		if at := slices.IndexFunc(e.Spec.Columns, func(m tidemill.MemorySpec) bool { return m.Name == f.Column }); at >= 0 {
-			reads = slices.Concat(reads, expr.Names(e.Spec.Columns[at].Expr), windowed.Reads(e.Spec, &e.Spec.Columns[at], schema))
+			reads = slices.Concat(reads, expr.ReferencedColumns(e.Spec.Columns[at].Expr), windowed.InputColumns(e.Spec, &e.Spec.Columns[at], schema))
 		}
 		if slices.Contains(reads, e.Label) {
 			return label, tidemill.Invalid("column %q is an input of model %s, so it cannot measure that model",
 				"train the model with ignore: ["+e.Label+"], or with learn --ignore", e.Label, e.Version.Model)
 		}
 	}
-	if feature.Text(schema.Field(schema.FieldIndices(e.Label)[0]).Type) {
+	if feature.IsText(schema.Field(schema.FieldIndices(e.Label)[0]).Type) {
 		for _, word := range usualWords[1:] {
 			label.Negative = append(label.Negative, word, strings.ToUpper(word), strings.ToUpper(word[:1])+word[1:])
 		}
@@ -153,7 +153,7 @@ func (e *Evaluation) BudgetTable(figure func(*float64) string) (head []string, r
 		head = append(head, "Precision", "Recall")
 	}
 	for _, b := range e.Budgets {
-		row := []string{progress.OneIn(b.Budget.Share()), numtext.Count(b.Alerts), progress.OneIn(float64(b.Alerts) / float64(e.Rows)), figure(b.Precision), figure(b.Recall)}
+		row := []string{progress.FormatAlertRate(b.Budget.Share()), numtext.Count(b.Alerts), progress.FormatAlertRate(float64(b.Alerts) / float64(e.Rows)), figure(b.Precision), figure(b.Recall)}
 		rows = append(rows, row[:len(head)])
 	}
 	return head, rows

@@ -28,7 +28,7 @@ type Options struct {
 	Label      string // name of the label column; "" means the job's label column
 	By         string // column whose values group the rows; "" means no grouping
 	Bins       int    // number of bins for a By column of numbers or times; see evalmetrics.Grouping.Groups
-	Goals      []evalmetrics.Goal
+	Goals      []evalmetrics.MetricGoal
 	Importance bool
 	Quantiles  []float64 // levels of the quantiles to measure; nil means evalmetrics.DefaultLevels, if the model has quantiles
 	All        bool      // if set, rows of the job's topic that the version was trained on are counted too
@@ -43,19 +43,19 @@ type Evaluation struct {
 	evalmetrics.Result
 	// LowThresholds extends Result.Thresholds to thresholds below 0.1. Curve is reduced to about curvePoints points,
 	// but the thresholds in Choices are computed on the full curve.
-	LowThresholds []evalmetrics.Threshold `json:"low_thresholds,omitempty"`
-	Curve         evalmetrics.Curve       `json:"curve,omitempty"`
-	Choices       []evalmetrics.Choice    `json:"chosen_thresholds,omitempty"`
-	Diagnostics   evalmetrics.Diagnostics `json:"-"` // data for the charts of multiclass and regression models
+	LowThresholds []evalmetrics.ThresholdMetrics `json:"low_thresholds,omitempty"`
+	Curve         evalmetrics.ThresholdCurve     `json:"curve,omitempty"`
+	Choices       []evalmetrics.ThresholdChoice  `json:"chosen_thresholds,omitempty"`
+	Diagnostics   evalmetrics.Diagnostics        `json:"-"` // data for the charts of multiclass and regression models
 
 	// Budgets and Reasons are set for a model without a label. Reasons counts the alerts at the job's own budget.
-	Budgets []Budget               `json:"budgets,omitempty"`
+	Budgets []BudgetAlerts         `json:"budgets,omitempty"`
 	Reasons []progress.ReasonCount `json:"reasons,omitempty"`
 
 	// Unlabelled counts the rows with a missing or unknown label. Like the skipped and the refused rows, they are not
 	// in Result.
 	Unlabelled int64 `json:"unlabelled"`
-	Skipped
+	SkipCounts
 	Refused int64 `json:"refused,omitempty"` // number of topic rows with a value that the model cannot accept
 	// Stale counts the rows in Result that lie more than the label delay after the newest label of a job's series.
 	Stale int64  `json:"stale,omitempty"`
@@ -110,17 +110,17 @@ type Evaluator struct {
 
 	out       Evaluation
 	lenient   bool // if set, rows that the model refuses are skipped, just as the job skips bad rows
-	truth     *feature.Truth
-	sheet     *evalmetrics.Sheet
-	computed  *expr.Maker
+	truth     *feature.LabelReader
+	sheet     *evalmetrics.PredictionSet
+	computed  *expr.ColumnEvaluator
 	grouping  evalmetrics.Grouping
 	byTime    bool
 	items     []itemColumn
 	inputs    []string
 	sample    *attribution.Sample
 	clock     *feature.Clock // reads event times; set only if rows may be from the version's training period
-	forecasts forecasts
-	alerts    alerts
+	forecasts forecastCollector
+	alerts    alertCounter
 	old       int64 // number of rows from the period that the version was trained on
 }
 
@@ -145,11 +145,11 @@ func (e *Evaluator) OnTopic(ctx context.Context, name string) (*Evaluation, erro
 		e.note("the rows that the version was trained on are scored without their own counts")
 		return e.run(ctx, func(f Visitor) error {
 			e.alerts.counted = true
-			if err := e.Topic(ctx, l, 0, l.Info.First, from, f); err != nil || from.Rows() >= l.Info.Next.Rows() {
+			if err := e.ReplayTopic(ctx, l, 0, l.Info.First, from, f); err != nil || from.Rows() >= l.Info.Next.Rows() {
 				return err
 			}
 			e.alerts.counted = false
-			return e.Topic(ctx, l, 0, from, l.Info.Next, f)
+			return e.ReplayTopic(ctx, l, 0, from, l.Info.Next, f)
 		})
 	case e.All && trained > 0 && e.Spec.Stream.Kafka != nil && !slices.Contains([]string{"", tidemill.KafkaArrow}, e.Spec.Stream.Kafka.Format):
 		// This note gives no row count, because a Kafka offset need not hold a row.
@@ -161,16 +161,16 @@ func (e *Evaluator) OnTopic(ctx context.Context, name string) (*Evaluation, erro
 	case !e.All && from.Rows() >= l.Info.Next.Rows():
 		return nil, tidemill.Invalid("version %d of %s has learned all rows of topic %s", "wait for new ones, or include the learned rows with --all", e.Version.Number, e.Version.Model, name)
 	}
-	return e.run(ctx, func(f Visitor) error { return e.Topic(ctx, l, 0, from, l.Info.Next, f) })
+	return e.run(ctx, func(f Visitor) error { return e.ReplayTopic(ctx, l, 0, from, l.Info.Next, f) })
 }
 
 // OnTable evaluates the version on the rows of a table.
 func (e *Evaluator) OnTable(ctx context.Context, t Table) (*Evaluation, error) {
-	e.respell(t.Schema)
+	e.resolveColumnNames(t.Schema)
 	if e.Label != "" && e.Spec.HasLabel() { // the job's condition and windows may read the label
 		t = t.Alias(e.Label, e.Spec.Label.Column)
 	}
-	if e.Spec.Time.Column != "" && e.Version.Watermark > 0 && !e.Constant && feature.Extend(e.Spec, t.Schema).HasField(e.Spec.Time.Column) &&
+	if e.Spec.Time.Column != "" && e.Version.Watermark > 0 && !e.Constant && feature.ExtendSchema(e.Spec, t.Schema).HasField(e.Spec.Time.Column) &&
 		!slices.ContainsFunc(timeColumns(e.Spec), func(name string) bool { return !t.Schema.HasField(name) }) {
 		e.clock = feature.NewClock(e.Spec, t.Schema)
 	}
@@ -213,9 +213,9 @@ func (e *Evaluator) run(ctx context.Context, replay func(Visitor) error) (*Evalu
 	return e.finish(ctx)
 }
 
-// respell replaces Label and By with the exact names of the matching input columns or computed columns.
-func (e *Evaluator) respell(schema *arrow.Schema) {
-	names := colname.Of(schema)
+// resolveColumnNames replaces Label and By with the exact names of the matching input columns or computed columns.
+func (e *Evaluator) resolveColumnNames(schema *arrow.Schema) {
+	names := colname.FromSchema(schema)
 	for i := range e.Spec.Columns {
 		names = append(names, e.Spec.Columns[i].Name)
 	}
@@ -229,13 +229,13 @@ func (e *Evaluator) respell(schema *arrow.Schema) {
 
 // begin prepares the Evaluator for rows with the given schema.
 func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
-	e.respell(schema)
+	e.resolveColumnNames(schema)
 	e.out.By = e.By
 	s := *e.Spec
 	s.Where = ""
 	if e.Label != "" {
 		if !schema.HasField(e.Label) {
-			return tidemill.Invalid("the rows have no column %q for --label", nearby(e.Label, schema), e.Label)
+			return tidemill.Invalid("the rows have no column %q for --label", columnNameHint(e.Label, schema), e.Label)
 		}
 		s.Label.Column, e.out.Label = e.Label, e.Label
 		s.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Name == e.Label })
@@ -248,7 +248,7 @@ func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
 			return err
 		}
 	}
-	computed := expr.Sound(&s, schema)
+	computed := expr.CompileValid(&s, schema)
 	all := computed.Schema(schema)
 	if !all.HasField(s.Label.Column) {
 		return tidemill.Invalid("the rows have no column %q, which the model predicts", "name the label's column with --label", s.Label.Column)
@@ -256,7 +256,7 @@ func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
 	if e.By != "" && !schema.HasField(e.By) {
 		e.computed = computed.NewMaker()
 		if !all.HasField(e.By) {
-			return tidemill.Invalid("the rows have no column %q for --by", nearby(e.By, all), e.By)
+			return tidemill.Invalid("the rows have no column %q for --by", columnNameHint(e.By, all), e.By)
 		}
 	}
 	if e.By != "" {
@@ -271,7 +271,7 @@ func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
 		e.sample.Derived = map[string][]string{}
 		for _, m := range windowed.Columns(e.Spec) {
 			if m.Expr == "" && slices.Contains(e.inputs, m.Name) {
-				for _, name := range windowed.Reads(e.Spec, &m, schema) {
+				for _, name := range windowed.InputColumns(e.Spec, &m, schema) {
 					e.sample.Derived[name] = append(e.sample.Derived[name], m.Name)
 				}
 			}
@@ -281,8 +281,8 @@ func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
 	return err
 }
 
-// nearby returns the hint for an error message about a column name that is not in schema.
-func nearby(name string, schema *arrow.Schema) string {
+// columnNameHint returns the hint for an error message about a column name that is not in schema.
+func columnNameHint(name string, schema *arrow.Schema) string {
 	var names []string
 	for _, f := range schema.Fields() {
 		names = append(names, f.Name)
@@ -302,7 +302,7 @@ func (e *Evaluator) add(ctx context.Context, batch arrow.RecordBatch) error {
 	}
 	n := int(batch.NumRows())
 	if e.truth == nil { // neither the model nor the options have a label
-		return e.score(ctx, batch, make([]float64, n), slices.Repeat([]float64{1}, n))
+		return e.recordPredictions(ctx, batch, make([]float64, n), slices.Repeat([]float64{1}, n))
 	}
 	labels, weights, err := e.truth.Read(batch)
 	if err != nil {
@@ -332,12 +332,12 @@ func (e *Evaluator) add(ctx context.Context, batch arrow.RecordBatch) error {
 	defer labelled.Release()
 	unmarked := e.withoutStaleMarks(labelled)
 	defer unmarked.Release()
-	return e.score(ctx, unmarked, y, w)
+	return e.recordPredictions(ctx, unmarked, y, w)
 }
 
-// score records the predictions for labelled rows. If e.lenient is set, it isolates the rows that the model refuses by
+// recordPredictions records the predictions for labelled rows. If e.lenient is set, it isolates the rows that the model refuses by
 // halving the batch.
-func (e *Evaluator) score(ctx context.Context, batch arrow.RecordBatch, labels, weights []float64) error {
+func (e *Evaluator) recordPredictions(ctx context.Context, batch arrow.RecordBatch, labels, weights []float64) error {
 	const maxRefusedFirst = 100 // If the model refuses this many rows before it accepts any, the problem is not in individual rows.
 	n := len(labels)
 	got, err := e.predict(ctx, batch, labels, weights)
@@ -350,7 +350,7 @@ func (e *Evaluator) score(ctx context.Context, batch arrow.RecordBatch, labels, 
 		}
 		for _, half := range [][2]int{{0, n / 2}, {n / 2, n}} {
 			part := batch.NewSlice(int64(half[0]), int64(half[1]))
-			err := e.score(ctx, part, labels[half[0]:half[1]], weights[half[0]:half[1]])
+			err := e.recordPredictions(ctx, part, labels[half[0]:half[1]], weights[half[0]:half[1]])
 			part.Release()
 			if err != nil {
 				return err
@@ -381,11 +381,11 @@ func (e *Evaluator) score(ctx context.Context, batch arrow.RecordBatch, labels, 
 			return err
 		}
 	}
-	return e.group(batch)
+	return e.recordGroupValues(batch)
 }
 
-// group records the rows' values of the By column.
-func (e *Evaluator) group(batch arrow.RecordBatch) (err error) {
+// recordGroupValues records the rows' values of the By column.
+func (e *Evaluator) recordGroupValues(batch arrow.RecordBatch) (err error) {
 	if e.By == "" {
 		return nil
 	}
@@ -393,7 +393,7 @@ func (e *Evaluator) group(batch arrow.RecordBatch) (err error) {
 	if e.computed == nil {
 		column = batch.Column(batch.Schema().FieldIndices(e.By)[0])
 	} else {
-		if column, err = e.computed.One(batch, e.By); err != nil {
+		if column, err = e.computed.EvalColumn(batch, e.By); err != nil {
 			return err
 		}
 		defer column.Release()
@@ -422,8 +422,8 @@ func (e *Evaluator) group(batch arrow.RecordBatch) (err error) {
 	return nil
 }
 
-// bound formats x, an edge of one of the bins by which rows are grouped.
-func (e *Evaluator) bound(x float64) string {
+// formatBinEdge formats x, an edge of one of the bins by which rows are grouped.
+func (e *Evaluator) formatBinEdge(x float64) string {
 	switch {
 	case e.byTime:
 		return time.UnixMilli(int64(x)).UTC().Format("2006-01-02 15:04")
@@ -447,11 +447,11 @@ func (e *Evaluator) finish(ctx context.Context) (_ *Evaluation, err error) {
 	default:
 		return nil, tidemill.Invalid("no row has a label that %s knows", "evaluate on rows with known labels", out.Model)
 	}
-	out.Result, out.Skipped = e.sheet.Result(), e.Skipped
+	out.Result, out.SkipCounts = e.sheet.Result(), e.SkipCounts
 	out.Quantiles, out.Diagnostics = e.forecasts.sheet.Result(), e.sheet.Diagnostics()
 	out.Diagnostics.Tracks, out.Diagnostics.TrackShare = e.forecasts.tracks.Result(), e.forecasts.share
 	curve := e.sheet.Curve()
-	out.LowThresholds, out.Curve = curve.Low(), curve.Thin(curvePoints)
+	out.LowThresholds, out.Curve = curve.AtLowThresholds(), curve.Downsample(curvePoints)
 	for _, g := range e.Goals {
 		out.Choices = append(out.Choices, curve.Choose(g))
 	}
@@ -461,7 +461,7 @@ func (e *Evaluator) finish(ctx context.Context) (_ *Evaluation, err error) {
 	if e.By != "" {
 		out.GroupAUC = e.grouping.AUC(e.sheet)
 		var ungrouped int64
-		if out.Slices, ungrouped = e.grouping.Groups(e.sheet, e.Bins, e.bound); ungrouped > 0 {
+		if out.Slices, ungrouped = e.grouping.Groups(e.sheet, e.Bins, e.formatBinEdge); ungrouped > 0 {
 			e.note("column %q has more than %d values; the %d rows with later ones are in no group", e.By, evalmetrics.MaxGroups, ungrouped)
 		}
 		if out.Slices[0].From == nil {

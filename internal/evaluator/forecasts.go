@@ -14,15 +14,15 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// forecasts measures the quantiles of a regression, and collects the tracks of its series.
-type forecasts struct {
+// forecastCollector measures the quantiles of a regression, and collects the tracks of its series.
+type forecastCollector struct {
 	outputs []string // names of the quantiles' outputs; nil if none are measured
 	sheet   *evalmetrics.QuantileSheet
 	// low and high are the indexes of the levels that bound the interval of the tracks; -1 if there is none.
 	low, high int
 	share     float64
 	keys      *windowed.SeriesReader // nil without series
-	tracks    evalmetrics.Tracks
+	tracks    evalmetrics.ForecastTracks
 }
 
 // beginForecasts chooses the quantiles to measure.

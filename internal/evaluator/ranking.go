@@ -57,7 +57,7 @@ func itemColumns(s *tidemill.Spec, schema *arrow.Schema, by string) (all []itemC
 		if f.Name == candidate {
 			return []itemColumn{{name: f.Column}}
 		}
-		if t := schema.Field(at[0]).Type; feature.Text(t) || arrow.IsInteger(t.ID()) && holdsIDs(s, f.Column) {
+		if t := schema.Field(at[0]).Type; feature.IsText(t) || arrow.IsInteger(t.ID()) && holdsIDs(s, f.Column) {
 			all = append(all, itemColumn{name: f.Column})
 		}
 	}

@@ -27,13 +27,13 @@ type Replay struct {
 	// Schema is the schema that the job was trained on. It is needed only if the topic cannot be read, and may be nil.
 	Schema *arrow.Schema
 
-	Skipped
+	SkipCounts
 	// Notes tell the user where the replay differs from production.
 	Notes []string
 }
 
-// Skipped counts the rows that a Replay left out.
-type Skipped struct {
+// SkipCounts counts the rows that a Replay left out.
+type SkipCounts struct {
 	Excluded int64 `json:"excluded,omitempty"` // number of rows that fail the job's condition
 	Untimed  int64 `json:"untimed,omitempty"`  // number of rows without an event time, which windowed aggregates need
 	Repeated int64 `json:"repeated,omitempty"` // number of rows whose dedup id appeared in an earlier row
@@ -55,13 +55,13 @@ func (r *Replay) noteOverflow(pages *windowed.Pages) {
 	}
 }
 
-// windows compiles the job's windowed aggregates. The plan is nil if rows of this schema need none.
-func (r *Replay) windows(schema *arrow.Schema) (*windowed.Plan, error) {
-	if !windowed.Needed(r.Spec) {
+// compileWindows compiles the job's windowed aggregates. The plan is nil if rows of this schema need none.
+func (r *Replay) compileWindows(schema *arrow.Schema) (*windowed.Plan, error) {
+	if !windowed.KeepsKeyState(r.Spec) {
 		return nil, nil
 	}
 	plan, err := windowed.Compile(r.Spec, schema, nil)
-	if err != nil || len(plan.Made()) == 0 {
+	if err != nil || len(plan.OutputColumnNames()) == 0 {
 		return nil, err
 	}
 	return plan, nil
@@ -69,7 +69,7 @@ func (r *Replay) windows(schema *arrow.Schema) (*windowed.Plan, error) {
 
 // A filter finds the rows that the job does not train on.
 type filter struct {
-	where *expr.Maker
+	where *expr.ColumnEvaluator
 	plan  *windowed.Plan // plan of the windowed aggregates; nil if rows need no event time
 }
 
@@ -78,20 +78,20 @@ type filter struct {
 func (r *Replay) newFilter(name string, schema *arrow.Schema, plan *windowed.Plan) filter {
 	text := r.Spec.Where
 	if plan != nil {
-		text = windowed.Where(r.Spec)
+		text = windowed.RowCondition(r.Spec)
 	}
-	where, err := expr.Of(&tidemill.Spec{Stream: r.Spec.Stream, Where: text, Rules: r.Spec.Rules}, schema)
+	where, err := expr.CompileSpec(&tidemill.Spec{Stream: r.Spec.Stream, Where: text, Rules: r.Spec.Rules}, schema)
 	if err != nil {
-		if at := slices.IndexFunc(expr.Names(text), func(c string) bool { return !schema.HasField(c) }); at >= 0 {
-			err = fmt.Errorf("it has no column %q", expr.Names(text)[at])
+		if at := slices.IndexFunc(expr.ReferencedColumns(text), func(c string) bool { return !schema.HasField(c) }); at >= 0 {
+			err = fmt.Errorf("it has no column %q", expr.ReferencedColumns(text)[at])
 		}
 		r.note("the job's condition (%s) was not applied to %s: %v", text, name, err)
 	}
 	return filter{where.NewMaker(), plan}
 }
 
-// skips returns the rows to leave out, in rising order, and adds them to counts.
-func (f filter) skips(rows arrow.RecordBatch, counts *Skipped) ([]feature.BadRow, error) {
+// rowsToSkip returns the rows to leave out, in rising order, and adds them to counts.
+func (f filter) rowsToSkip(rows arrow.RecordBatch, counts *SkipCounts) ([]feature.BadRow, error) {
 	excluded, err := f.where.Excluded(rows)
 	if err != nil {
 		return nil, err
@@ -110,24 +110,24 @@ func (f filter) skips(rows arrow.RecordBatch, counts *Skipped) ([]feature.BadRow
 	return bad, nil
 }
 
-// then returns a Visitor that applies the filter f, and passes the remaining rows to next.
-func (f filter) then(counts *Skipped, next Visitor) Visitor {
+// wrapVisitor returns a Visitor that applies the filter f, and passes the remaining rows to next.
+func (f filter) wrapVisitor(counts *SkipCounts, next Visitor) Visitor {
 	return func(rows arrow.RecordBatch) error {
-		bad, err := f.skips(rows, counts)
+		bad, err := f.rowsToSkip(rows, counts)
 		if err != nil {
 			return err
 		}
-		return without(rows, bad, next)
+		return visitWithoutRows(rows, bad, next)
 	}
 }
 
-// trained returns a Visitor that drops the rows which the job skips after its windows have read them, and passes the
+// dropUntrainedRows returns a Visitor that drops the rows which the job skips after its windows have read them, and passes the
 // others to next. The rows must already have their windowed columns. plan is nil if the replay has computed none.
-func (r *Replay) trained(plan *windowed.Plan, next Visitor) Visitor {
+func (r *Replay) dropUntrainedRows(plan *windowed.Plan, next Visitor) Visitor {
 	return func(rows arrow.RecordBatch) error {
-		skipped := feature.Repeats(rows)
+		skipped := feature.DuplicateRows(rows)
 		if plan != nil {
-			skipped = plan.Untrained(rows)
+			skipped = plan.UntrainedRows(rows)
 		}
 		for _, row := range skipped {
 			if row.Cause == tidemill.Repeated {
@@ -136,16 +136,16 @@ func (r *Replay) trained(plan *windowed.Plan, next Visitor) Visitor {
 				r.Excluded++
 			}
 		}
-		return without(rows, skipped, next)
+		return visitWithoutRows(rows, skipped, next)
 	}
 }
 
-// without removes the rows listed in bad, and calls f with the rest. It does not call f if no row is left.
-func without(rows arrow.RecordBatch, bad []feature.BadRow, f Visitor) error {
+// visitWithoutRows removes the rows listed in bad, and calls f with the rest. It does not call f if no row is left.
+func visitWithoutRows(rows arrow.RecordBatch, bad []feature.BadRow, f Visitor) error {
 	if len(bad) == int(rows.NumRows()) {
 		return nil
 	}
-	kept := feature.Drop(rows, bad)
+	kept := feature.DropRows(rows, bad)
 	defer kept.Release()
 	return f(kept)
 }

@@ -375,7 +375,7 @@ func TestOtherLabels(t *testing.T) {
 	if *out.RMSE != 0.5 || len(out.Slices) != 4 || !strings.HasPrefix(out.Slices[0].Value, "2023-03-28 ") {
 		t.Errorf("regression: %+v", out)
 	}
-	e.Goals = []evalmetrics.Goal{{Metric: evalmetrics.Recall, Wanted: 1}}
+	e.Goals = []evalmetrics.MetricGoal{{Metric: evalmetrics.Recall, Wanted: 1}}
 	if _, err := e.OnTable(t.Context(), tableOf(all)); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("a threshold for regression: %v", err)
 	}
@@ -390,7 +390,7 @@ func TestRecentIsSpreadOverRecentRows(t *testing.T) {
 	must(t, err)
 	var got, again seen
 	for _, s := range []*seen{&got, &again} {
-		sample, err := r.Recent(t.Context(), features, cut)
+		sample, err := r.SampleRecentRows(t.Context(), features, cut)
 		must(t, err)
 		must(t, s.visit(sample))
 	}

@@ -49,17 +49,17 @@ func (t Table) Alias(column, name string) Table {
 // computed over the topic's earlier rows and then over the table. If the table has no times, the rows are passed on
 // without aggregates, and a note is added.
 func (r *Replay) Rows(ctx context.Context, t Table, f Visitor) error {
-	return r.table(ctx, t, false, f)
+	return r.replayTable(ctx, t, false, f)
 }
 
 // AllRows replays every row of a table with its windowed aggregates, for predictions. Unlike Rows, it skips no row. A
 // row that the job would leave out gets the aggregates that a request would get at that point, and does not count in
 // the aggregates of other rows. A table without times is an error.
 func (r *Replay) AllRows(ctx context.Context, t Table, f Visitor) error {
-	return r.table(ctx, t, true, f)
+	return r.replayTable(ctx, t, true, f)
 }
 
-func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error {
+func (r *Replay) replayTable(ctx context.Context, t Table, all bool, f Visitor) error {
 	plan, own, err := r.tableWindows(ctx, &t)
 	if own != nil {
 		defer own.Topic.Close()
@@ -73,11 +73,11 @@ func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error 
 		return t.Scan(ctx, f)
 	}
 	if !all {
-		f = r.trained(plan, f)
+		f = r.dropUntrainedRows(plan, f)
 	}
 	keep := r.newFilter(t.Name, t.Schema, plan)
 	if plan == nil {
-		return t.Scan(ctx, keep.then(&r.Skipped, f))
+		return t.Scan(ctx, keep.wrapVisitor(&r.SkipCounts, f))
 	}
 	events := own
 	// Read earlier rows from the topic in stream.follow, because the job's own topic gets a row only once its label is
@@ -90,7 +90,7 @@ func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error 
 		defer l.Topic.Close()
 		events = &Log{l}
 	}
-	if plan.Longest() == 0 { // without times there is no way to find the topic rows that precede the table
+	if plan.MaxLookback() == 0 { // without times there is no way to find the topic rows that precede the table
 		r.note("windows that are measured in rows start empty at the first row of %s", t.Name)
 		events, own = nil, nil
 	}
@@ -99,15 +99,15 @@ func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error 
 		w.labelled = newHistory(r, own, plan, t.Schema)
 	}
 	defer w.release()
-	if err := t.Scan(ctx, func(batch arrow.RecordBatch) error { return w.collect(batch, keep, &r.Skipped) }); err != nil {
+	if err := t.Scan(ctx, func(batch arrow.RecordBatch) error { return w.collect(batch, keep, &r.SkipCounts) }); err != nil {
 		return err
 	}
 	if w.sortIfShuffled(r.Spec.Time.MaxOutOfOrder.Milliseconds()) {
 		r.note("the rows of %s are not in time order, so their windows were computed after sorting them by time", t.Name)
 	}
-	pages := plan.Pages()
-	if first := slices.IndexFunc(w.events, func(e event) bool { return !e.skipped }); first >= 0 {
-		if pages, err = w.before(ctx, w.events[first].time); err != nil {
+	pages := plan.NewPages()
+	if first := slices.IndexFunc(w.events, func(e tableRow) bool { return !e.skipped }); first >= 0 {
+		if pages, err = w.aggregatesBefore(ctx, w.events[first].time); err != nil {
 			return err
 		}
 	}
@@ -145,16 +145,16 @@ func (r *Replay) tableWindows(ctx context.Context, t *Table) (plan *windowed.Pla
 	default:
 		r.note("windows start empty at the first row of %s, because topic %s cannot be read: %v", t.Name, r.Spec.Stream.Topic, err)
 	}
-	*t = t.conform(r.Spec, schema)
+	*t = t.withTopicTimes(r.Spec, schema)
 	if own == nil {
 		schema = t.Schema
 	}
 	for _, name := range timeColumns(r.Spec) {
-		if !t.Schema.HasField(name) && windowed.Timed(r.Spec) {
+		if !t.Schema.HasField(name) && windowed.NeedsEventTime(r.Spec) {
 			return nil, own, fmt.Errorf("%w: %w", errNoTimes, tidemill.Invalid("%s has no column %q", "add it", t.Name, name))
 		}
 	}
-	if plan, err = r.windows(schema); plan == nil {
+	if plan, err = r.compileWindows(schema); plan == nil {
 		return nil, own, err
 	}
 	for _, f := range plan.Needs() {
@@ -168,33 +168,33 @@ func (r *Replay) tableWindows(ctx context.Context, t *Table) (plan *windowed.Pla
 // tableWindows computes the windowed aggregates of a table. Between the two passes it keeps only the columns that windows read.
 type tableWindows struct {
 	plan    *windowed.Plan
-	history *history
+	history *windowBackfill
 	// labelled holds the earlier rows of the job's own topic. It is set only if the main history reads a topic without
 	// labels, and an aggregate needs the label.
-	labelled *history
+	labelled *windowBackfill
 	inputs   []arrow.RecordBatch // copies of the columns that the aggregates read
-	events   []event             // the table's rows, in replay order
+	events   []tableRow          // the table's rows, in replay order
 	made     []arrow.RecordBatch // the computed aggregates, in replay order
-	places   []rows.Ref          // position of each table row's computed aggregates; Batch is -1 for a row that is left out
+	places   []rows.RowRef       // position of each table row's computed aggregates; Batch is -1 for a row that is left out
 }
 
-// event is one row of a table.
-type event struct {
+// tableRow is one row of a table.
+type tableRow struct {
 	row     int
-	input   rows.Ref
+	input   rows.RowRef
 	time    int64
 	skipped bool
 }
 
 func (w *tableWindows) release() { releaseAll(slices.Concat(w.inputs, w.made)) }
 
-// before returns the windowed aggregates of the rows that precede the table, which begins at the given time.
-func (w *tableWindows) before(ctx context.Context, begin int64) (*windowed.Pages, error) {
-	pages, err := w.history.before(ctx, begin)
+// aggregatesBefore returns the windowed aggregates of the rows that precede the table, which begins at the given time.
+func (w *tableWindows) aggregatesBefore(ctx context.Context, begin int64) (*windowed.Pages, error) {
+	pages, err := w.history.aggregatesBefore(ctx, begin)
 	if err != nil || w.labelled == nil {
 		return pages, err
 	}
-	labels, err := w.labelled.before(ctx, begin)
+	labels, err := w.labelled.aggregatesBefore(ctx, begin)
 	if err == nil {
 		w.plan.TakeLabels(pages, labels)
 	}
@@ -209,13 +209,13 @@ func releaseAll(batches []arrow.RecordBatch) {
 
 // collect implements the first pass over the table. It records each row's time and the columns that the aggregates
 // read.
-func (w *tableWindows) collect(batch arrow.RecordBatch, keep filter, counts *Skipped) error {
-	bad, err := keep.skips(batch, counts)
+func (w *tableWindows) collect(batch arrow.RecordBatch, keep filter, counts *SkipCounts) error {
+	bad, err := keep.rowsToSkip(batch, counts)
 	if err != nil {
 		return err
 	}
 	reads := slices.Concat(w.plan.Needs(), w.plan.TimeFields())
-	others := slices.Concat(w.plan.LabelColumns(), w.plan.IDColumns(), expr.Names(w.history.r.Spec.Where))
+	others := slices.Concat(w.plan.LabelColumns(), w.plan.IDColumns(), expr.ReferencedColumns(w.history.r.Spec.Where))
 	narrow := project(batch, func(name string) bool {
 		return slices.ContainsFunc(reads, func(f arrow.Field) bool { return f.Name == name }) || slices.Contains(others, name)
 	})
@@ -226,14 +226,14 @@ func (w *tableWindows) collect(batch arrow.RecordBatch, keep filter, counts *Ski
 	}
 	w.inputs = append(w.inputs, input)
 	times := w.plan.Times(nil, batch)
-	if !w.plan.Timed() {
+	if !w.plan.NeedsEventTime() {
 		times = make([]int64, batch.NumRows())
 	}
 	if len(times) != int(batch.NumRows()) {
 		return tidemill.Invalid("column %q holds no times", "write them as 2026-01-31T12:00:00Z", w.plan.TimeFields()[0].Name)
 	}
 	for i, ms := range times {
-		e := event{row: len(w.events), input: rows.Ref{Batch: int32(len(w.inputs) - 1), Row: int32(i)}, time: ms} //nolint:gosec // counts of rows in memory fit an int32
+		e := tableRow{row: len(w.events), input: rows.RowRef{Batch: int32(len(w.inputs) - 1), Row: int32(i)}, time: ms} //nolint:gosec // counts of rows in memory fit an int32
 		if e.skipped = len(bad) > 0 && bad[0].Row == i; e.skipped {
 			bad = bad[1:]
 		} else {
@@ -275,23 +275,23 @@ func (w *tableWindows) sortIfShuffled(slack int64) bool {
 	if 10*late <= len(w.events) {
 		return false
 	}
-	slices.SortStableFunc(w.events, func(a, b event) int { return cmp.Compare(a.time, b.time) })
+	slices.SortStableFunc(w.events, func(a, b tableRow) int { return cmp.Compare(a.time, b.time) })
 	return true
 }
 
 // compute computes the aggregates of the events. Skipped events get aggregates only if all is set.
 func (w *tableWindows) compute(ctx context.Context, pages *windowed.Pages, all bool) error {
-	w.places = slices.Repeat([]rows.Ref{{Batch: -1}}, len(w.events))
+	w.places = slices.Repeat([]rows.RowRef{{Batch: -1}}, len(w.events))
 	if !all {
-		w.events = slices.DeleteFunc(w.events, func(e event) bool { return e.skipped })
+		w.events = slices.DeleteFunc(w.events, func(e tableRow) bool { return e.skipped })
 	}
 	for events := range slices.Chunk(w.events, batchRows) {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		refs := make([]rows.Ref, len(events))
+		refs := make([]rows.RowRef, len(events))
 		for i, e := range events {
-			refs[i], w.places[e.row] = e.input, rows.Ref{Batch: int32(len(w.made)), Row: int32(i)} //nolint:gosec // counts of rows in memory fit an int32
+			refs[i], w.places[e.row] = e.input, rows.RowRef{Batch: int32(len(w.made)), Row: int32(i)} //nolint:gosec // counts of rows in memory fit an int32
 		}
 		input, err := rows.Gather(w.inputs, refs, nil)
 		if err != nil {
@@ -308,14 +308,14 @@ func (w *tableWindows) compute(ctx context.Context, pages *windowed.Pages, all b
 }
 
 // aggregates returns the windowed columns of some events. The caller releases them.
-func (w *tableWindows) aggregates(pages *windowed.Pages, input arrow.RecordBatch, events []event) (arrow.RecordBatch, error) {
+func (w *tableWindows) aggregates(pages *windowed.Pages, input arrow.RecordBatch, events []tableRow) (arrow.RecordBatch, error) {
 	var (
 		runs   []arrow.RecordBatch
-		looker windowed.Looker
+		looker windowed.QueryBuffers
 	)
 	defer func() { releaseAll(runs) }()
 	fields := w.plan.Schema().Fields()
-	schema := arrow.NewSchema(fields[len(fields)-len(w.plan.Made()):], nil)
+	schema := arrow.NewSchema(fields[len(fields)-len(w.plan.OutputColumnNames()):], nil)
 	for from, to := 0, 0; from < len(events); from = to {
 		for to < len(events) && events[to].skipped == events[from].skipped {
 			to++
@@ -342,8 +342,8 @@ func (w *tableWindows) aggregates(pages *windowed.Pages, input arrow.RecordBatch
 
 // requestColumns returns the windowed columns that requests with these rows would get. A row without a time is given
 // the table's newest time.
-func (w *tableWindows) requestColumns(l *windowed.Looker, pages *windowed.Pages, run arrow.RecordBatch) ([]arrow.Array, error) {
-	out, err := w.plan.Look(l, []*windowed.Pages{pages}, run, max(0, w.history.newest))
+func (w *tableWindows) requestColumns(l *windowed.QueryBuffers, pages *windowed.Pages, run arrow.RecordBatch) ([]arrow.Array, error) {
+	out, err := w.plan.QueryAggregates(l, []*windowed.Pages{pages}, run, max(0, w.history.newest))
 	if err != nil {
 		return nil, err
 	}
@@ -367,7 +367,7 @@ func (w *tableWindows) join(ctx context.Context, t Table, f Visitor) error {
 		}
 		var (
 			bad  []feature.BadRow
-			refs []rows.Ref
+			refs []rows.RowRef
 		)
 		for i, place := range places[:n] {
 			if place.Batch < 0 {
@@ -377,7 +377,7 @@ func (w *tableWindows) join(ctx context.Context, t Table, f Visitor) error {
 			}
 		}
 		places = places[n:]
-		return without(batch, bad, func(kept arrow.RecordBatch) error {
+		return visitWithoutRows(batch, bad, func(kept arrow.RecordBatch) error {
 			made, err := rows.Gather(w.made, refs, nil)
 			if err != nil {
 				return err

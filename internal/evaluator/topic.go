@@ -25,17 +25,17 @@ func (r *Replay) OpenLog(ctx context.Context, name string) (*Log, error) {
 	return &Log{l}, nil
 }
 
-// Topic replays the rows of the job's own topic in the range of cuts [from, to), which must lie within l. Their windowed
+// ReplayTopic replays the rows of the job's own topic in the range of cuts [from, to), which must lie within l. Their windowed
 // aggregates start from a snapshot of the job. If no snapshot precedes that range, earlier rows fill the aggregates;
 // the argument warm limits their number unless it is 0.
-func (r *Replay) Topic(ctx context.Context, l *Log, warm int64, from, to tidemill.Cut, f Visitor) error {
-	plan, err := r.windows(l.Info.Schema)
+func (r *Replay) ReplayTopic(ctx context.Context, l *Log, warm int64, from, to tidemill.Cut, f Visitor) error {
+	plan, err := r.compileWindows(l.Info.Schema)
 	if err != nil {
 		return err
 	}
 	keep := r.newFilter("topic "+l.Info.Name, l.Info.Schema, plan)
 	if plan == nil {
-		return r.scan(ctx, l, from, to, keep.then(&r.Skipped, f))
+		return r.scan(ctx, l, from, to, keep.wrapVisitor(&r.SkipCounts, f))
 	}
 	follower, err := r.restore(ctx, l, plan, from, warm)
 	if err == nil {
@@ -46,23 +46,23 @@ func (r *Replay) Topic(ctx context.Context, l *Log, warm int64, from, to tidemil
 	}
 	pages := follower.Pages[0]
 	defer r.noteOverflow(pages)
-	return visit(ctx, follower.Cursor, to, keep.then(&r.Skipped, func(batch arrow.RecordBatch) error {
+	return visitUpToCut(ctx, follower.Cursor, to, keep.wrapVisitor(&r.SkipCounts, func(batch arrow.RecordBatch) error {
 		out, err := plan.Batch(pages, batch)
 		if err != nil {
 			return err
 		}
 		defer out.Release()
-		return r.trained(plan, f)(out)
+		return r.dropUntrainedRows(plan, f)(out)
 	}))
 }
 
 // restore returns a follower with one state for all partitions, whose windows become complete by the cut at.
 func (r *Replay) restore(ctx context.Context, l *Log, plan *windowed.Plan, at tidemill.Cut, warm int64) (*follow.Follower, error) {
 	start := follow.Start{Store: r.Store, Job: r.Job, At: at, Merge: true, MostRows: warm}
-	f, err := l.Restore(ctx, plan, start)
+	f, err := l.RestoreFollower(ctx, plan, start)
 	if err != nil && r.Store != nil { // the caller may not be allowed to read snapshots
 		start.Store = nil
-		f, err = l.Restore(ctx, plan, start)
+		f, err = l.RestoreFollower(ctx, plan, start)
 	}
 	if err == nil && f.Incomplete {
 		r.note("topic %s no longer holds its first rows, so windows that reach back to them are incomplete", l.Info.Name)
@@ -80,11 +80,11 @@ func (r *Replay) Table(l *Log) Table {
 // scan calls f with the rows between two cuts. For a job with windowed aggregates it merges the partitions by time,
 // because a request sees the rows of all partitions. For other jobs the order of rows does not affect any prediction.
 func (r *Replay) scan(ctx context.Context, l *Log, from, to tidemill.Cut, f Visitor) error {
-	return visit(ctx, l.Cursor(from, windowed.Needed(r.Spec)), to, f)
+	return visitUpToCut(ctx, l.Cursor(from, windowed.KeepsKeyState(r.Spec)), to, f)
 }
 
-// visit calls f with the rows that a cursor reads up to a cut.
-func visit(ctx context.Context, c *follow.Cursor, to tidemill.Cut, f Visitor) error {
+// visitUpToCut calls f with the rows that a cursor reads up to a cut.
+func visitUpToCut(ctx context.Context, c *follow.Cursor, to tidemill.Cut, f Visitor) error {
 	for piece, err := range c.Read(ctx, to, batchRows) {
 		if err == nil && piece.Rows.NumRows() > 0 {
 			err = f(piece.Rows)

@@ -14,9 +14,9 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// Clock returns the reader of a job's event times: its time.column, or else the first column that was inferred to hold times. It returns
+// NewClock returns the reader of a job's event times: its time.column, or else the first column that was inferred to hold times. It returns
 // nil if the job has neither.
-func Clock(s *tidemill.Spec, schema *arrow.Schema) *feature.Clock {
+func NewClock(s *tidemill.Spec, schema *arrow.Schema) *feature.Clock {
 	names := []string{s.Time.Column, s.Train.OrderBy}
 	if s.Choice != nil {
 		for _, u := range s.Choice.Columns {
@@ -28,16 +28,16 @@ func Clock(s *tidemill.Spec, schema *arrow.Schema) *feature.Clock {
 	by := *s
 	for _, name := range names {
 		by.Time.Column = name
-		if name != "" && feature.Extend(&by, schema).HasField(name) {
+		if name != "" && feature.ExtendSchema(&by, schema).HasField(name) {
 			return feature.NewClock(&by, schema)
 		}
 	}
 	return nil
 }
 
-// First returns, for each partition, the offset of the first row whose event time is at or after the given time. If
+// FirstOffsetsAt returns, for each partition, the offset of the first row whose event time is at or after the given time. If
 // there is no such row, it uses the partition's end.
-func First(ctx context.Context, topic source.Topic, info source.Info, clock *feature.Clock, at time.Time) (tidemill.Cut, error) {
+func FirstOffsetsAt(ctx context.Context, topic source.Topic, info source.Info, clock *feature.Clock, at time.Time) (tidemill.Cut, error) {
 	cut := info.Next.Clone()
 	for p := range cut {
 		_, err := scan(ctx, topic, info, p, clock, at, func(offset int64, older bool) bool {

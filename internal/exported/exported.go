@@ -47,8 +47,8 @@ func (f *File) Close() {
 	f.Store = nil
 }
 
-// Known reports whether data begins like an exported model.
-func Known(data []byte) bool { return bytes.HasPrefix(data, []byte(magic)) }
+// HasHeader reports whether data begins like an exported model.
+func HasHeader(data []byte) bool { return bytes.HasPrefix(data, []byte(magic)) }
 
 // IsFile reports whether a command's argument names a file rather than a model. A file in the working directory hides the model of
 // the same name only if it has the Extension or begins like an exported model.
@@ -67,7 +67,7 @@ func IsFile(name string) bool {
 	defer f.Close()
 	head := make([]byte, len(magic))
 	_, err = io.ReadFull(f, head)
-	return err == nil && Known(head)
+	return err == nil && HasHeader(head)
 }
 
 // Open reads the file at path and decodes it with Decode. Its errors name the file.
@@ -93,7 +93,7 @@ func readKnown(path string) ([]byte, error) {
 	}
 	defer f.Close()
 	var b bytes.Buffer
-	if _, err := b.ReadFrom(io.LimitReader(f, int64(len(magic)))); err != nil || !Known(b.Bytes()) {
+	if _, err := b.ReadFrom(io.LimitReader(f, int64(len(magic)))); err != nil || !HasHeader(b.Bytes()) {
 		return b.Bytes(), err
 	}
 	if info, err := f.Stat(); err == nil {
@@ -130,7 +130,7 @@ var errChecksum = damaged("its checksum does not match")
 // Decode verifies and unpacks an exported model. A damaged one is tidemill.ErrCorrupt; another kind of file or a newer format is
 // tidemill.ErrInvalid. Decode does not keep data. The caller closes the File.
 func Decode(ctx context.Context, data []byte) (*File, error) {
-	if !Known(data) {
+	if !HasHeader(data) {
 		return nil, tidemill.Invalid("this is not an exported model", "write one with `tidemill export MODEL FILE`")
 	}
 	end := len(data) - sha256.Size

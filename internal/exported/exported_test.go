@@ -55,18 +55,18 @@ func TestThinVersionWithoutProbes(t *testing.T) {
 	ctx := t.Context()
 	f := must(Open(ctx, sample))
 	defer f.Close()
-	flat := must(snapshot.ReadVersionBeside(ctx, f.Store, f.VersionManifest, nil))
+	flat := must(snapshot.ReadVersionInBackground(ctx, f.Store, f.VersionManifest, nil))
 	loaded := must(predict.Load(flat))
 	defer loaded.Close()
 	thin := *flat
 	thin.Thin, thin.Tables, thin.Version.Number, thin.Spec.Stream.Kafka = true, nil, 99, &tidemill.KafkaSpec{}
 	for i, rows := range loaded.Tables() {
-		thin.Tables = append(thin.Tables, snapshot.Frozen{TableSpec: flat.Tables[i].TableSpec, Stack: rows})
+		thin.Tables = append(thin.Tables, snapshot.VersionTable{TableSpec: flat.Tables[i].TableSpec, Stack: rows})
 	}
 	if err := snapshot.WriteVersion(ctx, f.Store, &thin); err != nil {
 		t.Fatal(err)
 	}
-	m := must(Find(ctx, f.Store, "fraud", "99"))
+	m := must(FindManifest(ctx, f.Store, "fraud", "99"))
 	DropProbes(m)
 	var file bytes.Buffer
 	if err := Write(ctx, &file, f.Store, m); err != nil {
@@ -100,7 +100,7 @@ func FuzzDecode(f *testing.F) {
 		file, err := Decode(t.Context(), sealed(append(head.Bytes(), rest...)))
 		if err == nil {
 			defer file.Close()
-			_, err = snapshot.ReadVersionBeside(t.Context(), file.Store, file.VersionManifest, nil)
+			_, err = snapshot.ReadVersionInBackground(t.Context(), file.Store, file.VersionManifest, nil)
 		}
 		if err != nil && !errors.Is(err, tidemill.ErrCorrupt) && !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("an error of the wrong kind: %v", err)
@@ -115,7 +115,7 @@ func TestLargeDamagedFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	var err error
-	if took := testrun.Allocated(func() { _, err = Open(t.Context(), path) }); !errors.Is(err, tidemill.ErrCorrupt) || took > 10<<20 {
+	if took := testrun.AllocatedBytes(func() { _, err = Open(t.Context(), path) }); !errors.Is(err, tidemill.ErrCorrupt) || took > 10<<20 {
 		t.Errorf("%v after %d bytes", err, took)
 	}
 }

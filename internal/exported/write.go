@@ -20,8 +20,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Find returns the manifest of a version. version is a number, a version label, or "" for the champion.
-func Find(ctx context.Context, b *blob.Bucket, model, version string) (*snapshot.VersionManifest, error) {
+// FindManifest returns the manifest of a version. version is a number, a version label, or "" for the champion.
+func FindManifest(ctx context.Context, b *blob.Bucket, model, version string) (*snapshot.VersionManifest, error) {
 	number, err := strconv.ParseInt(version, 10, 64)
 	if err != nil {
 		if number, err = resolve(ctx, b, model, version); err != nil {
@@ -34,11 +34,11 @@ func Find(ctx context.Context, b *blob.Bucket, model, version string) (*snapshot
 func resolve(ctx context.Context, b *blob.Bucket, model, label string) (int64, error) {
 	remedy := fmt.Sprintf("write %s@N with a number that `tidemill versions %[1]s` lists", model)
 	if label != "" {
-		chain, err := registry.LabelChain(b, model)
+		chain, err := registry.VersionLabelChain(b, model)
 		if err != nil {
 			return 0, err
 		}
-		labels, err := registry.ReadLabels(ctx, chain)
+		labels, err := registry.ReadVersionLabels(ctx, chain)
 		if err == nil && labels.Labels[label] == 0 {
 			err = fmt.Errorf("model %q has no version label %q (%s): %w", model, label, remedy, tidemill.ErrNotFound)
 		}

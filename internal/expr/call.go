@@ -6,15 +6,15 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// clipped is a fmt.Stringer that prints an expression, shortened for an error message. It defers the formatting until a
+// shortenedExpr is a fmt.Stringer that prints an expression, shortened for an error message. It defers the formatting until a
 // message needs it.
-type clipped struct{ n *Node }
+type shortenedExpr struct{ n *Node }
 
-func (c clipped) String() string { return clip(c.n.String()) }
+func (c shortenedExpr) String() string { return clip(c.n.String()) }
 
-func (b *builder) extract(n *Node) value {
+func (b *builder) compileExtract(n *Node) typedRegister {
 	v := b.compile(n.Args[0])
-	arg := clipped{n.Args[0]}
+	arg := shortenedExpr{n.Args[0]}
 	switch {
 	case v.typ == Null:
 		v = b.null(n, Timestamp)
@@ -23,42 +23,42 @@ func (b *builder) extract(n *Node) value {
 	case v.typ == VarChar:
 		fail(n.Args[0].At, fmt.Sprintf("write CAST(%s AS TIMESTAMP)", arg), "%s is text, not a time", arg)
 	case v.typ != Timestamp:
-		fail(n.Args[0].At, "give a column of times", "%s is %s, not a time", arg, v.typ.words())
+		fail(n.Args[0].At, "give a column of times", "%s is %s, not a time", arg, v.typ.describe())
 	}
 	if n.Name == "EPOCH" {
-		return b.step(n, Double, func(to int) step { return epoch(v.reg, to) })
+		return b.step(n, Double, func(to int) step { return epochSecondsStep(v.reg, to) })
 	}
 	return b.step(n, BigInt, func(to int) step { return extractStep(v.reg, to, n.Name) })
 }
 
-// zone compiles AT TIME ZONE, which converts absolute times to local times in a zone, and local times to absolute
+// compileAtTimeZone compiles AT TIME ZONE, which converts absolute times to local times in a zone, and local times to absolute
 // times.
-func (b *builder) zone(n *Node) value {
+func (b *builder) compileAtTimeZone(n *Node) typedRegister {
 	v := b.compile(n.Args[0])
-	arg := clipped{n.Args[0]}
+	arg := shortenedExpr{n.Args[0]}
 	switch {
 	case v.typ == Null:
 		return b.null(n, Timestamp)
 	case v.n.Op == OpText:
-		v = b.moment(v.n)
+		v = b.compileTimeLiteral(v.n)
 	case v.typ == VarChar:
 		fail(n.Args[0].At, fmt.Sprintf("write CAST(%s AS TIMESTAMP)", arg), "%s is text, not a time", arg)
 	case v.typ != Timestamp:
-		fail(n.Args[0].At, fmt.Sprintf("write TO_TIMESTAMP(%s) for seconds, or EPOCH_MS(%s) for milliseconds", arg, arg), "%s is %s, not a time", arg, v.typ.words())
+		fail(n.Args[0].At, fmt.Sprintf("write TO_TIMESTAMP(%s) for seconds, or EPOCH_MS(%s) for milliseconds", arg, arg), "%s is %s, not a time", arg, v.typ.describe())
 	}
 	clock, err := zone.New(n.Name)
 	if err != nil || n.Name == "" {
 		fail(n.At, "write one such as 'Europe/Berlin', 'America/New_York' or 'UTC'", "there is no time zone %s", QuoteText(clip(n.Name)))
 	}
 	if v.timeKind == absoluteTime {
-		return b.step(n, Timestamp, func(to int) step { return zoneStep(v.reg, to, clock, (*zone.Clock).Shows) })
+		return b.step(n, Timestamp, func(to int) step { return zoneStep(v.reg, to, clock, (*zone.Clock).ToWallClock) })
 	}
-	return b.step(n, Timestamp, func(to int) step { return zoneStep(v.reg, to, clock, (*zone.Clock).Moment) }).as(Timestamp, absoluteTime)
+	return b.step(n, Timestamp, func(to int) step { return zoneStep(v.reg, to, clock, (*zone.Clock).ToInstant) }).withType(Timestamp, absoluteTime)
 }
 
 func zoneStep(x, to int, of *zone.Clock, f func(*zone.Clock, int64) int64) step {
 	return func(e *Evaluator) {
-		v, z, _ := unary(e, x, to, intsOf, intsOf)
+		v, z, _ := prepareUnary(e, x, to, intsOf, intsOf)
 		clock := of.Again()
 		for i := range z {
 			z[i] = f(clock, v[i])
@@ -66,30 +66,30 @@ func zoneStep(x, to int, of *zone.Clock, f func(*zone.Clock, int64) int64) step 
 	}
 }
 
-func (b *builder) call(n *Node) value {
+func (b *builder) call(n *Node) typedRegister {
 	numbers := n.Name + " takes a number"
 	switch n.Name {
 	case "SCORE":
-		return b.score(n)
+		return b.compileScore(n)
 	case "COALESCE":
-		vs := make([]value, len(n.Args))
+		vs := make([]typedRegister, len(n.Args))
 		for i, a := range n.Args {
 			vs[i] = b.compile(a)
 		}
-		vs = b.together(n, vs)
+		vs = b.unifyResultTypes(n, vs)
 		out := vs[len(vs)-1]
 		for i := len(vs) - 2; i >= 0; i-- {
 			first, then := vs[i], out
 			out = b.step(n, first.typ, func(to int) step { return coalesce(first.reg, then.reg, to, first.typ) })
-			out.timeKind, out.fraction, out.places = first.timeKind, first.fraction, first.places
+			out.timeKind, out.floatKind, out.places = first.timeKind, first.floatKind, first.places
 		}
 		return out
 	case "NULLIF":
 		x, y := b.compile(n.Args[0]), b.compile(n.Args[1])
 		same := b.compare(n, x, y, "=")
 		none := b.null(n, x.typ)
-		out := b.step(n, x.typ, func(to int) step { return choose(same.reg, none.reg, x.reg, to, x.typ) })
-		out.timeKind, out.fraction, out.places = x.timeKind, x.fraction, x.places
+		out := b.step(n, x.typ, func(to int) step { return ifElseStep(same.reg, none.reg, x.reg, to, x.typ) })
+		out.timeKind, out.floatKind, out.places = x.timeKind, x.floatKind, x.places
 		return out
 	case "LOWER", "UPPER", "TRIM":
 		v := b.text(n.Args[0], n.Name)
@@ -115,18 +115,18 @@ func (b *builder) call(n *Node) value {
 		}
 		if v.typ == BigInt {
 			by := constant(b, n, BigInt, scale, intsOf)
-			return b.step(n, Timestamp, func(to int) step { return mapInts2(v.reg, by.reg, to, mulInts) }).as(Timestamp, is)
+			return b.step(n, Timestamp, func(to int) step { return mapInts2(v.reg, by.reg, to, mulInts) }).withType(Timestamp, is)
 		}
 		by := constant(b, n, Double, float64(scale), numsOf)
-		return b.cast(n, b.step(n, Double, func(to int) step { return arithmetic(v.reg, by.reg, to, "*") }), BigInt).as(Timestamp, is)
+		return b.cast(n, b.step(n, Double, func(to int) step { return arithmetic(v.reg, by.reg, to, "*") }), BigInt).withType(Timestamp, is)
 	case "POWER":
-		x, y := b.double(b.number(n.Args[0], numbers)), b.double(b.number(n.Args[1], numbers))
+		x, y := b.toDouble(b.number(n.Args[0], numbers)), b.toDouble(b.number(n.Args[1], numbers))
 		return b.step(n, Double, func(to int) step { return arithmetic(x.reg, y.reg, to, "POWER") })
 	case "ROUND":
 		v, places := b.number(n.Args[0], numbers), int64(0)
 		if len(n.Args) > 1 {
 			ok := false
-			if places, ok = n.Args[1].whole(); !ok || places < -15 || places > 15 {
+			if places, ok = n.Args[1].intLiteral(); !ok || places < -15 || places > 15 {
 				fail(n.Args[1].At, "write ROUND(x, 2)", "ROUND takes a number of places from -15 to 15")
 			}
 		}
@@ -134,15 +134,15 @@ func (b *builder) call(n *Node) value {
 			return b.step(n, BigInt, func(to int) step { return roundInts(v.reg, to, places) })
 		}
 		round := rounder(places)
-		if v.fraction == decimal {
+		if v.floatKind == decimal {
 			round = roundPlaces(v.places, int(places))
 		}
 		out := b.step(n, Double, func(to int) step { return mapNums(v.reg, to, round) })
-		if v.fraction == decimal {
-			out.fraction, out.places = decimal, max(0, min(v.places, int(places)))
+		if v.floatKind == decimal {
+			out.floatKind, out.places = decimal, max(0, min(v.places, int(places)))
 			return out
 		}
-		return b.rounded(out, v.fraction, 0)
+		return b.roundToPrecision(out, v.floatKind, 0)
 	}
 	v := b.number(n.Args[0], numbers)
 	if v.typ == BigInt {
@@ -153,13 +153,13 @@ func (b *builder) call(n *Node) value {
 			return v
 		}
 	}
-	v = b.double(v)
+	v = b.toDouble(v)
 	out := b.step(n, Double, func(to int) step { return mapNums(v.reg, to, numberFunctions[n.Name]) })
 	switch n.Name {
 	case "ABS":
-		out.fraction, out.places = v.fraction, v.places
+		out.floatKind, out.places = v.floatKind, v.places
 	case "FLOOR", "CEIL":
-		out.fraction = v.fraction
+		out.floatKind = v.floatKind
 	}
 	return out
 }

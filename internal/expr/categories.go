@@ -17,9 +17,9 @@ import (
 // withUnit matches a number with an optional currency before it and a unit after it.
 var withUnit = regexp.MustCompile(`^\p{Sc}? ?([-+]?(?:\d{1,3}(?:,\d{3})+|\d+)(?:\.\d+)?) ?[%°\p{Sc}\pL]*$`)
 
-// numeral trims the spaces around a category. If it is a number, numeral also removes its unit and thousands
+// trimCategory trims the spaces around a category. If it is a number, numeral also removes its unit and thousands
 // separators.
-func numeral(category string) string {
+func trimCategory(category string) string {
 	category = strings.TrimSpace(category)
 	if m := withUnit.FindStringSubmatch(category); m != nil {
 		return strings.ReplaceAll(m[1], ",", "")
@@ -32,23 +32,23 @@ func parseFloat(s string) (float64, bool) {
 	return f, err == nil
 }
 
-// fit reports whether the column v can be a categorical input with the given categories, and whether it must be one.
-func (f *files) fit(v value, categories []string) trained.Fit {
+// checkCategorical reports whether the column v can be a categorical input with the given categories, and whether it must be one.
+func (f *modelFiles) checkCategorical(v typedRegister, categories []string) trained.Fit {
 	if named := f.facts.Categorical; named != nil {
 		is := slices.Contains(named, v.n.Name)
 		return trained.Fit{Can: is, Must: is}
 	}
-	numeric := func(c string) bool { _, ok := parseFloat(numeral(c)); return ok }
+	numeric := func(c string) bool { _, ok := parseFloat(trimCategory(c)); return ok }
 	return trained.Fit{
-		Can:  !v.typ.number() || len(categories) == 0 || slices.ContainsFunc(categories, numeric) && f.mostlyAmong(v.n.Name, categories),
+		Can:  !v.typ.isNumeric() || len(categories) == 0 || slices.ContainsFunc(categories, numeric) && f.mostlyAmong(v.n.Name, categories),
 		Must: v.typ == VarChar || v.typ == Timestamp && !f.former,
 	}
 }
 
-// codes returns a function that writes each value's index among the categories to Values.Numbers, or NaN if there is no
+// categoryEncoder returns a function that writes each value's index among the categories to Values.Numbers, or NaN if there is no
 // match. The last argument selects the matching of earlier releases, which does not trim spaces or units.
-func codes(categories []string, v value, former bool) func(e *Evaluator, to *trained.Values) {
-	trim, bare := strings.TrimSpace, numeral
+func categoryEncoder(categories []string, v typedRegister, former bool) func(e *Evaluator, to *trained.Values) {
+	trim, bare := strings.TrimSpace, trimCategory
 	if former {
 		trim, bare = strings.Clone, strings.Clone
 	}
@@ -56,17 +56,17 @@ func codes(categories []string, v value, former bool) func(e *Evaluator, to *tra
 	case VarChar:
 		return lookedUp(v, textsOf, findText(categories, former))
 	case Boolean:
-		return lookedUp(v, bitsOf, positions(categories, func(s string) (uint8, bool) {
+		return lookedUp(v, bitsOf, categoryIndexer(categories, func(s string) (uint8, bool) {
 			b, err := strconv.ParseBool(strings.ToLower(trim(s)))
-			return bit(b), err == nil
+			return boolToByte(b), err == nil
 		}))
 	case Timestamp:
-		return lookedUp(v, intsOf, positions(categories, func(s string) (int64, bool) {
+		return lookedUp(v, intsOf, categoryIndexer(categories, func(s string) (int64, bool) {
 			t, err := tidemill.ParseTime(trim(s))
 			return t.UnixMicro(), err == nil
 		}))
 	case BigInt:
-		return lookedUp(v, intsOf, positions(categories, func(s string) (int64, bool) {
+		return lookedUp(v, intsOf, categoryIndexer(categories, func(s string) (int64, bool) {
 			if id, err := strconv.ParseInt(bare(s), 10, 64); err == nil && !former {
 				return id, true
 			}
@@ -74,18 +74,18 @@ func codes(categories []string, v value, former bool) func(e *Evaluator, to *tra
 			return int64(f), ok && f == math.Trunc(f) && math.Abs(f) < 1<<53
 		}))
 	}
-	return lookedUp(v, numsOf, positions(categories, func(s string) (float64, bool) { return parseFloat(bare(s)) }))
+	return lookedUp(v, numsOf, categoryIndexer(categories, func(s string) (float64, bool) { return parseFloat(bare(s)) }))
 }
 
 // findText returns a function that finds a text among the categories. It tries an exact match, then trimmed categories,
 // and then the text as an integer without its leading zeros.
 func findText(categories []string, former bool) func(string) (int, bool) {
-	exact := positions(categories, func(s string) (string, bool) { return s, true })
+	exact := categoryIndexer(categories, func(s string) (string, bool) { return s, true })
 	if former {
 		return exact
 	}
-	trimmed := positions(categories, func(s string) (string, bool) { return strings.TrimSpace(s), true })
-	integers := positions(categories, func(s string) (string, bool) { return strings.TrimSuffix(s, ".0"), true })
+	trimmed := categoryIndexer(categories, func(s string) (string, bool) { return strings.TrimSpace(s), true })
+	integers := categoryIndexer(categories, func(s string) (string, bool) { return strings.TrimSuffix(s, ".0"), true })
 	wereNumbers := !slices.ContainsFunc(categories, func(c string) bool {
 		_, ok := parseFloat(c)
 		return !ok || len(c) > 1 && c[0] == '0' && c[1] != '.'
@@ -101,9 +101,9 @@ func findText(categories []string, former bool) func(string) (int, bool) {
 	}
 }
 
-// positions returns a function that gives the index of the first category with a given key. key derives the key from a
+// categoryIndexer returns a function that gives the index of the first category with a given key. key derives the key from a
 // category.
-func positions[T comparable](categories []string, key func(string) (T, bool)) func(T) (int, bool) {
+func categoryIndexer[T comparable](categories []string, key func(string) (T, bool)) func(T) (int, bool) {
 	places := map[T]int{}
 	for i, c := range slices.Backward(categories) {
 		if k, ok := key(c); ok {
@@ -113,7 +113,7 @@ func positions[T comparable](categories []string, key func(string) (T, bool)) fu
 	return func(k T) (int, bool) { i, ok := places[k]; return i, ok }
 }
 
-func lookedUp[T any](v value, of func(*vector) *[]T, find func(T) (int, bool)) func(e *Evaluator, to *trained.Values) {
+func lookedUp[T any](v typedRegister, of func(*vector) *[]T, find func(T) (int, bool)) func(e *Evaluator, to *trained.Values) {
 	return func(e *Evaluator, to *trained.Values) {
 		from := &e.regs[v.reg]
 		out := resize(&to.Numbers, e.n)
@@ -131,11 +131,11 @@ func lookedUp[T any](v value, of func(*vector) *[]T, find func(T) (int, bool)) f
 var readAsMissing = []string{"", "NA", "N/A", "n/a", "#N/A", "<NA>", "NaN", "nan", "None", "NULL", "null"}
 
 // encodedTexts returns a function that respells Values.Texts as the model's encoder expects them.
-func encodedTexts(known []string, v value) func(e *Evaluator, to *trained.Values) {
+func encodedTexts(known []string, v typedRegister) func(e *Evaluator, to *trained.Values) {
 	if len(known) == 0 {
 		return func(*Evaluator, *trained.Values) {}
 	}
-	code, missing := codes(known, v, false), ""
+	code, missing := categoryEncoder(known, v, false), ""
 	if !slices.Contains(known, "") && slices.Contains(known, "nan") { // skl2onnx writes the category for missing values as "nan"
 		missing = "nan"
 	}
@@ -153,8 +153,8 @@ func encodedTexts(known []string, v value) func(e *Evaluator, to *trained.Values
 
 // encodedNumbers returns a function that converts a text column for an encoder of numbers. An unknown text becomes a
 // number that is also unknown to the encoder.
-func encodedNumbers(known []string, v value) func(e *Evaluator, to *trained.Values) {
-	code := codes(known, v, false)
+func encodedNumbers(known []string, v typedRegister) func(e *Evaluator, to *trained.Values) {
+	code := categoryEncoder(known, v, false)
 	return func(e *Evaluator, to *trained.Values) {
 		code(e, to)
 		for r, k := range to.Numbers {

@@ -28,8 +28,8 @@ type Columns struct {
 	computed []computedColumn
 	index    map[string]int // for each name, the index of the first computed column that has it
 	// shared caches the computed columns of recent batches for all of the job's Makers. It is set only if an expression
-	// is slow; if it is nil, each Maker computes its own results.
-	shared *shared
+	// is slow; if it is nil, each ColumnEvaluator computes its own results.
+	shared *columnCache
 }
 
 type computedColumn struct {
@@ -61,14 +61,14 @@ func Problems(s *tidemill.Spec, schema *arrow.Schema) []Problem {
 	return problems
 }
 
-// Sound compiles the valid expressions of s and skips the others. It returns nil if none is valid.
-func Sound(s *tidemill.Spec, schema *arrow.Schema) *Columns {
+// CompileValid compiles the valid expressions of s and skips the others. It returns nil if none is valid.
+func CompileValid(s *tidemill.Spec, schema *arrow.Schema) *Columns {
 	c, _ := compile(s, schema, false)
 	return c
 }
 
-// Of compiles the expressions of s for a topic's schema. It returns nil if s has no expressions.
-func Of(s *tidemill.Spec, schema *arrow.Schema) (*Columns, error) {
+// CompileSpec compiles the expressions of s for a topic's schema. It returns nil if s has no expressions.
+func CompileSpec(s *tidemill.Spec, schema *arrow.Schema) (*Columns, error) {
 	c, problems := compile(s, schema, true)
 	if len(problems) == 0 {
 		return c, nil
@@ -96,11 +96,11 @@ func compile(s *tidemill.Spec, schema *arrow.Schema, report bool) (*Columns, []P
 		named[s.Columns[i].Name] = i
 	}
 	scored := filesOf(s)
-	program := func(path, name, text string, f *files) *Program {
+	program := func(path, name, text string, f *modelFiles) *Program {
 		n, err := Parse(text, s.Stream.Topic)
 		var p *Program
 		if err == nil && schema != nil {
-			p, err = compileFor(n, schema, s.Rules, f, report)
+			p, err = compileWithFiles(n, schema, s.Rules, f, report)
 		}
 		if e := (*Error)(nil); report && errors.As(err, &e) {
 			remedy := e.Remedy
@@ -138,13 +138,13 @@ func compile(s *tidemill.Spec, schema *arrow.Schema, report bool) (*Columns, []P
 		if p := program(path+".expr", m.Name, m.Expr, scored); p != nil {
 			c.add(computedColumn{m.Name, p})
 			if p.slow && c.shared == nil {
-				c.shared = &shared{}
+				c.shared = &columnCache{}
 			}
 		}
 	}
 	if s.Where != "" {
 		if c.where = program("where", "", s.Where, nil); c.where != nil && c.where.Type != Boolean {
-			add("where", "write a comparison, such as amount > 0", "the condition is %s", c.where.Type.words())
+			add("where", "write a comparison, such as amount > 0", "the condition is %s", c.where.Type.describe())
 		}
 	}
 	if c.where == nil && len(c.computed) == 0 {
@@ -180,7 +180,7 @@ func (c *Columns) Schema(schema *arrow.Schema) *arrow.Schema {
 	for _, m := range c.computed {
 		f := arrow.Field{Name: m.name, Type: m.Type.Arrow(), Nullable: true}
 		if m.Type == Timestamp && m.timeKind != localTime {
-			f = zone.Moments(f)
+			f = zone.MarkAsInstants(f)
 		}
 		if at := schema.FieldIndices(m.name); len(at) > 0 {
 			fields[at[0]] = f
@@ -205,9 +205,9 @@ func (c *Columns) Names() []string {
 	return names
 }
 
-// Reads returns the topic's columns from which the named column is computed. It also reports whether the job computes
+// SourceColumns returns the topic's columns from which the named column is computed. It also reports whether the job computes
 // that column at all.
-func (c *Columns) Reads(name string) (columns []string, made bool) {
+func (c *Columns) SourceColumns(name string) (columns []string, made bool) {
 	if c == nil {
 		return nil, false
 	}
@@ -244,8 +244,8 @@ func (c *Columns) Needs(schema *arrow.Schema) error {
 	return nil
 }
 
-// Maker evaluates a job's computed columns and filter. It is not safe for concurrent use.
-type Maker struct {
+// ColumnEvaluator evaluates a job's computed columns and filter. It is not safe for concurrent use.
+type ColumnEvaluator struct {
 	c     *Columns
 	evals []*Evaluator // one evaluator per computed column
 	where *Evaluator
@@ -254,17 +254,17 @@ type Maker struct {
 	rows     arrow.RecordBatch // the batch for which the cached view was computed
 	view     *view
 	from, to *arrow.Schema
-	part     *Columns // the subset of the computed columns that can be computed from the cached batch schema, Maker.from
-	places   []int    // for each column of Maker.part, the index of its evaluator
+	part     *Columns // the subset of the computed columns that can be computed from the cached batch schema, ColumnEvaluator.from
+	places   []int    // for each column of ColumnEvaluator.part, the index of its evaluator
 }
 
-// NewMaker returns a Maker for c. c may be nil.
-func (c *Columns) NewMaker() *Maker {
-	m := &Maker{c: c}
+// NewMaker returns a ColumnEvaluator for c. c may be nil.
+func (c *Columns) NewMaker() *ColumnEvaluator {
+	m := &ColumnEvaluator{c: c}
 	if c != nil {
 		registers := 0 // all columns share one memory budget
 		for _, col := range c.computed {
-			registers += col.registers()
+			registers += col.ownedRegisterCount()
 		}
 		for _, col := range c.computed {
 			m.evals = append(m.evals, col.evaluator(blockRows(registers)))
@@ -278,18 +278,18 @@ func (c *Columns) NewMaker() *Maker {
 
 // Excluded returns the indexes of the rows for which the filter is false or null, in ascending order. The slice is
 // valid until the next call.
-func (m *Maker) Excluded(rows arrow.RecordBatch) ([]int, error) {
+func (m *ColumnEvaluator) Excluded(rows arrow.RecordBatch) ([]int, error) {
 	if m.where == nil {
 		return nil, nil
 	}
 	var err error
-	m.dst, err = m.where.untrue(m.dst[:0], rows)
+	m.dst, err = m.where.appendFalseOrNullRows(m.dst[:0], rows)
 	return m.dst, err
 }
 
-// Made evaluates the computed columns for rows, in the order of Names. The second result counts, for each column, the
+// EvalAll evaluates the computed columns for rows, in the order of Names. The second result counts, for each column, the
 // values that are null because the result was invalid or the input could not be parsed.
-func (m *Maker) Made(rows arrow.RecordBatch) (columns []arrow.Array, none []int, err error) {
+func (m *ColumnEvaluator) EvalAll(rows arrow.RecordBatch) (columns []arrow.Array, none []int, err error) {
 	for i, e := range m.evals {
 		col, odd, err := e.Column(rows)
 		if err != nil {
@@ -300,8 +300,8 @@ func (m *Maker) Made(rows arrow.RecordBatch) (columns []arrow.Array, none []int,
 	return columns, none, nil
 }
 
-// One evaluates the named column, which must be one that the job computes.
-func (m *Maker) One(rows arrow.RecordBatch, name string) (arrow.Array, error) {
+// EvalColumn evaluates the named column, which must be one that the job computes.
+func (m *ColumnEvaluator) EvalColumn(rows arrow.RecordBatch, name string) (arrow.Array, error) {
 	col, _, err := m.evals[m.c.index[name]].Column(rows)
 	if err != nil {
 		return nil, fmt.Errorf("column %q: %w", name, err)
@@ -309,7 +309,7 @@ func (m *Maker) One(rows arrow.RecordBatch, name string) (arrow.Array, error) {
 	return col, nil
 }
 
-// Join returns rows extended by columns, which Made must have returned for the same rows. The caller releases the
+// Join returns rows extended by columns, which EvalAll must have returned for the same rows. The caller releases the
 // result, and still owns rows and columns.
 func (c *Columns) Join(rows arrow.RecordBatch, columns []arrow.Array) arrow.RecordBatch {
 	if len(columns) == 0 {
@@ -328,10 +328,10 @@ func (c *Columns) join(schema *arrow.Schema, rows arrow.RecordBatch, columns []a
 	return all
 }
 
-// View returns a read-only view of rows with the computed columns added. The view retains nothing, and is valid as long
+// WithComputedColumns returns a read-only view of rows with the computed columns added. The view retains nothing, and is valid as long
 // as rows is, until the next call. A column is omitted if rows lacks one of its inputs, as a request lacks the label.
 // Results are cached by batch, so the memory of rows must not be modified.
-func (m *Maker) View(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+func (m *ColumnEvaluator) WithComputedColumns(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	if len(m.evals) == 0 {
 		return rows, nil
 	}

@@ -17,19 +17,19 @@ import (
 // the cost at every level of nesting. For the same reason, it formats a node only when it fails.
 type builder struct {
 	schema  *arrow.Schema
-	files   *files
+	files   *modelFiles
 	suggest bool
 	p       *Program
-	read    map[string]value // columns resolved so far, keyed by both their written name and the topic's spelling
+	read    map[string]typedRegister // columns resolved so far, keyed by both their written name and the topic's spelling
 }
 
-// value is a register together with its static type information.
-type value struct {
+// typedRegister is a register together with its static type information.
+type typedRegister struct {
 	reg      int
 	typ      Type
 	n        *Node
 	timeKind timeKind
-	fraction
+	floatKind
 	places int // number of decimal places, for a decimal
 }
 
@@ -41,15 +41,15 @@ func (b *builder) register(fill func(v *vector, n int)) int {
 }
 
 // step adds a step that computes a new register, and returns that register's value.
-func (b *builder) step(n *Node, typ Type, of func(to int) step) value {
+func (b *builder) step(n *Node, typ Type, of func(to int) step) typedRegister {
 	to := b.register(nil)
 	b.p.steps = append(b.p.steps, of(to))
-	return value{reg: to, typ: typ, n: n}
+	return typedRegister{reg: to, typ: typ, n: n}
 }
 
 // constant makes a value that is the same in each row.
-func constant[T any](b *builder, n *Node, typ Type, v T, of func(*vector) *[]T) value {
-	return value{reg: b.register(func(to *vector, rows int) {
+func constant[T any](b *builder, n *Node, typ Type, v T, of func(*vector) *[]T) typedRegister {
+	return typedRegister{reg: b.register(func(to *vector, rows int) {
 		resize(&to.null, rows)
 		clear(to.null)
 		for i := range resize(of(to), rows) {
@@ -58,8 +58,8 @@ func constant[T any](b *builder, n *Node, typ Type, v T, of func(*vector) *[]T) 
 	}), typ: typ, n: n}
 }
 
-func (b *builder) null(n *Node, typ Type) value {
-	return value{reg: b.register(func(to *vector, rows int) {
+func (b *builder) null(n *Node, typ Type) typedRegister {
+	return typedRegister{reg: b.register(func(to *vector, rows int) {
 		to.resize(typ, rows)
 		for i := range to.null {
 			to.null[i] = isNull
@@ -67,7 +67,7 @@ func (b *builder) null(n *Node, typ Type) value {
 	}), typ: typ, n: n}
 }
 
-func (b *builder) compile(n *Node) value {
+func (b *builder) compile(n *Node) typedRegister {
 	switch n.Op {
 	case OpColumn:
 		return b.column(n)
@@ -85,19 +85,19 @@ func (b *builder) compile(n *Node) value {
 	case OpNumber:
 		f, _ := strconv.ParseFloat(n.Name, 64)
 		v := constant(b, n, Double, f, numsOf)
-		v.fraction, v.places = literal(n.Name)
+		v.floatKind, v.places = literalKind(n.Name)
 		return v
 	case OpText:
 		return constant(b, n, VarChar, n.Name, textsOf)
 	case OpTime:
-		return b.moment(n)
+		return b.compileTimeLiteral(n)
 	case OpNeg:
 		v := b.number(n.Args[0], "- takes a number")
 		if v.typ == BigInt {
 			return b.step(n, BigInt, func(to int) step { return negInts(v.reg, to) })
 		}
 		neg := b.step(n, Double, func(to int) step { return mapNums(v.reg, to, func(x float64) float64 { return -x }) })
-		neg.fraction, neg.places = v.fraction, v.places
+		neg.floatKind, neg.places = v.floatKind, v.places
 		return neg
 	case OpNot:
 		v := b.condition(n.Args[0])
@@ -109,7 +109,7 @@ func (b *builder) compile(n *Node) value {
 		v := b.compile(n.Args[0])
 		return b.step(n, Boolean, func(to int) step { return isNullStep(v.reg, to, n.Op == OpIsNull) })
 	case OpIn:
-		return b.in(n)
+		return b.compileIn(n)
 	case OpBetween:
 		x := b.compile(n.Args[0])
 		low, high := b.compare(n, x, b.compile(n.Args[1]), ">="), b.compare(n, x, b.compile(n.Args[2]), "<=")
@@ -118,13 +118,13 @@ func (b *builder) compile(n *Node) value {
 		x, y := b.text(n.Args[0], "LIKE"), b.text(n.Args[1], "LIKE")
 		return b.step(n, Boolean, func(to int) step { return likeStep(x.reg, y.reg, to) })
 	case OpCase, OpCaseOf:
-		return b.cases(n)
+		return b.compileCase(n)
 	case OpCast:
 		return b.cast(n, b.compile(n.Args[0]), castTypes[n.Name])
 	case OpExtract:
-		return b.extract(n)
+		return b.compileExtract(n)
 	case OpZone:
-		return b.zone(n)
+		return b.compileAtTimeZone(n)
 	case OpCall:
 		return b.call(n)
 	case "||":
@@ -145,13 +145,13 @@ func (b *builder) joinedTexts(regs []int, n *Node) []int {
 }
 
 // column returns the register for a column of the topic, and changes n.Name to the topic's spelling.
-func (b *builder) column(n *Node) value {
+func (b *builder) column(n *Node) typedRegister {
 	v, known := b.read[n.Name]
 	if !known {
 		if b.read == nil {
-			b.read = map[string]value{}
+			b.read = map[string]typedRegister{}
 		}
-		written, f := n.Name, b.field(n)
+		written, f := n.Name, b.findColumn(n)
 		if v, known = b.read[f.Name]; !known {
 			v = b.newInput(n, f)
 		}
@@ -164,8 +164,8 @@ func (b *builder) column(n *Node) value {
 	return v
 }
 
-// field finds a column of the topic. Without an exact match, it accepts a single name that differs only in case.
-func (b *builder) field(n *Node) arrow.Field {
+// findColumn finds a column of the topic. Without an exact match, it accepts a single name that differs only in case.
+func (b *builder) findColumn(n *Node) arrow.Field {
 	f, ok := colname.Field(b.schema, n.Name)
 	if !ok {
 		b.noColumn(n)
@@ -174,7 +174,7 @@ func (b *builder) field(n *Node) arrow.Field {
 }
 
 // newInput adds a column to those that the program reads.
-func (b *builder) newInput(n *Node, f arrow.Field) value {
+func (b *builder) newInput(n *Node, f arrow.Field) typedRegister {
 	if n.Name != f.Name {
 		n.Name = f.Name
 	}
@@ -184,7 +184,7 @@ func (b *builder) newInput(n *Node, f arrow.Field) value {
 	}
 	is, part := localTime, double
 	switch {
-	case f.Type.ID() == arrow.TIMESTAMP && !zone.Local(f):
+	case f.Type.ID() == arrow.TIMESTAMP && !zone.IsLocal(f):
 		is = absoluteTime
 	case f.Type.ID() == arrow.DATE32 || f.Type.ID() == arrow.DATE64:
 		is = dateOnly
@@ -193,7 +193,7 @@ func (b *builder) newInput(n *Node, f arrow.Field) value {
 	}
 	in := input{f.Name, typ, b.register(nil)}
 	b.p.inputs = append(b.p.inputs, in)
-	return value{in.reg, typ, n, is, part, 0}
+	return typedRegister{in.reg, typ, n, is, part, 0}
 }
 
 func (b *builder) noColumn(n *Node) {
@@ -214,8 +214,8 @@ func (b *builder) noColumn(n *Node) {
 	fail(n.At, remedy, "there is no column %q", clip(n.Name))
 }
 
-// moment compiles a time literal.
-func (b *builder) moment(n *Node) value {
+// compileTimeLiteral compiles a time literal.
+func (b *builder) compileTimeLiteral(n *Node) typedRegister {
 	t, err := tidemill.ParseTime(strings.TrimSpace(n.Name))
 	if err != nil {
 		fail(n.At, "write '2026-01-31' or '2026-01-31 12:00:00'", "%s is not a valid time", QuoteText(clip(n.Name)))
@@ -223,14 +223,16 @@ func (b *builder) moment(n *Node) value {
 	return constant(b, n, Timestamp, t.UnixMicro(), intsOf)
 }
 
-func (b *builder) number(n *Node, what string) value { return b.asNumber(n, b.compile(n), what) }
+func (b *builder) number(n *Node, what string) typedRegister {
+	return b.asNumber(n, b.compile(n), what)
+}
 
 // asNumber checks that v, the value of n, is a number.
-func (b *builder) asNumber(n *Node, v value, what string) value {
+func (b *builder) asNumber(n *Node, v typedRegister, what string) typedRegister {
 	switch {
 	case v.typ == Null:
 		return b.null(n, Double)
-	case v.typ.number():
+	case v.typ.isNumeric():
 		return v
 	case v.typ == Boolean:
 		fail(n.At, "write CASE WHEN … THEN 1 ELSE 0 END", "%s, and %s is true or false", what, clip(n.String()))
@@ -243,7 +245,7 @@ func (b *builder) asNumber(n *Node, v value, what string) value {
 	return v
 }
 
-func (b *builder) text(n *Node, what string) value {
+func (b *builder) text(n *Node, what string) typedRegister {
 	v := b.compile(n)
 	switch {
 	case v.typ == Null:
@@ -251,65 +253,68 @@ func (b *builder) text(n *Node, what string) value {
 	case v.typ == Boolean && what == "||":
 		fail(n.At, "write OR between conditions", "|| joins texts, and %s is true or false", clip(n.String()))
 	case v.typ != VarChar:
-		fail(n.At, fmt.Sprintf("write CAST(%s AS VARCHAR)", clip(n.String())), "%s takes text, and %s is %s", what, clip(n.String()), v.typ.words())
+		fail(n.At, fmt.Sprintf("write CAST(%s AS VARCHAR)", clip(n.String())), "%s takes text, and %s is %s", what, clip(n.String()), v.typ.describe())
 	}
 	return v
 }
 
-func (b *builder) condition(n *Node) value {
+func (b *builder) condition(n *Node) typedRegister {
 	v := b.compile(n)
 	switch {
 	case v.typ == Null:
 		return b.null(n, Boolean)
-	case v.typ.number():
-		fail(n.At, fmt.Sprintf("write %s <> 0", clip(n.String())), "a condition is missing, %s is %s", clip(n.String()), v.typ.words())
+	case v.typ.isNumeric():
+		fail(n.At, fmt.Sprintf("write %s <> 0", clip(n.String())), "a condition is missing, %s is %s", clip(n.String()), v.typ.describe())
 	case v.typ != Boolean:
-		fail(n.At, fmt.Sprintf("write a comparison, such as %s IS NOT NULL", clip(n.String())), "a condition is missing, %s is %s", clip(n.String()), v.typ.words())
+		fail(n.At, fmt.Sprintf("write a comparison, such as %s IS NOT NULL", clip(n.String())), "a condition is missing, %s is %s", clip(n.String()), v.typ.describe())
 	}
 	return v
 }
 
-// double converts a number to type Double.
-func (b *builder) double(v value) value {
+// toDouble converts a number to type Double.
+func (b *builder) toDouble(v typedRegister) typedRegister {
 	if v.typ == Double {
 		return v
 	}
 	was := v
 	v = b.cast(v.n, v, Double)
 	if was.typ == BigInt {
-		v.fraction = decimal
+		v.floatKind = decimal
 	}
 	return v
 }
 
-// as relabels v with another type that has the same representation.
-func (v value) as(t Type, is timeKind) value { v.typ, v.timeKind = t, is; return v }
+// withType relabels v with another type that has the same representation.
+func (v typedRegister) withType(t Type, is timeKind) typedRegister {
+	v.typ, v.timeKind = t, is
+	return v
+}
 
 // cast converts a value to another type. A value that cannot be converted becomes null.
-func (b *builder) cast(n *Node, v value, to Type) value {
+func (b *builder) cast(n *Node, v typedRegister, to Type) typedRegister {
 	switch {
 	case v.typ == to:
-		v.fraction, v.places = double, 0
+		v.floatKind, v.places = double, 0
 		return v
 	case v.typ == Null:
 		return b.null(n, to)
 	case v.typ == Timestamp && to != VarChar:
 		fail(n.At, fmt.Sprintf("write EXTRACT(EPOCH FROM %s), in seconds", clip(v.n.String())), "a time cannot be cast to %s", to)
 	case to == Timestamp && v.typ != VarChar:
-		fail(n.At, "write TO_TIMESTAMP(x) for seconds, or EPOCH_MS(x) for milliseconds", "%s cannot be cast to TIMESTAMP", v.typ.words())
+		fail(n.At, "write TO_TIMESTAMP(x) for seconds, or EPOCH_MS(x) for milliseconds", "%s cannot be cast to TIMESTAMP", v.typ.describe())
 	}
 	return b.step(n, to, func(reg int) step {
 		switch {
-		case to == BigInt && v.typ == Double && v.fraction == decimal:
-			return converted(v.reg, reg, numsOf, intsOf, wholeAway)
-		case to == VarChar && v.typ == Double && v.fraction == decimal:
-			return converted(v.reg, reg, numsOf, textsOf, func(x float64) (string, bool) { return strconv.FormatFloat(x, 'f', v.places, 64), true })
-		case to == VarChar && v.typ == Double && v.fraction == float:
-			return converted(v.reg, reg, numsOf, textsOf, func(x float64) (string, bool) { return textOfFloat(x), true })
+		case to == BigInt && v.typ == Double && v.floatKind == decimal:
+			return conversionStep(v.reg, reg, numsOf, intsOf, wholeAway)
+		case to == VarChar && v.typ == Double && v.floatKind == decimal:
+			return conversionStep(v.reg, reg, numsOf, textsOf, func(x float64) (string, bool) { return strconv.FormatFloat(x, 'f', v.places, 64), true })
+		case to == VarChar && v.typ == Double && v.floatKind == float:
+			return conversionStep(v.reg, reg, numsOf, textsOf, func(x float64) (string, bool) { return textOfFloat(x), true })
 		case to == VarChar && v.typ == Timestamp && v.timeKind == dateOnly:
-			return converted(v.reg, reg, intsOf, textsOf, func(x int64) (string, bool) { return time.UnixMicro(x).UTC().Format(time.DateOnly), true })
+			return conversionStep(v.reg, reg, intsOf, textsOf, func(x int64) (string, bool) { return time.UnixMicro(x).UTC().Format(time.DateOnly), true })
 		case to == VarChar && v.typ == Timestamp && v.timeKind == absoluteTime:
-			return converted(v.reg, reg, intsOf, textsOf, func(x int64) (string, bool) {
+			return conversionStep(v.reg, reg, intsOf, textsOf, func(x int64) (string, bool) {
 				return time.UnixMicro(x).UTC().Format("2006-01-02 15:04:05.999999") + "+00", true
 			})
 		}

@@ -36,21 +36,21 @@ type Evaluator struct {
 }
 
 // NewEvaluator returns an Evaluator for p with its own working memory.
-func (p *Program) NewEvaluator() *Evaluator { return p.evaluator(blockRows(p.registers())) }
+func (p *Program) NewEvaluator() *Evaluator { return p.evaluator(blockRows(p.ownedRegisterCount())) }
 
 func (p *Program) evaluator(block int) *Evaluator {
 	return &Evaluator{p: p, inputs: make([]vector, len(p.inputs)), regs: make([]vector, len(p.fixed)), block: block, fixed: -1}
 }
 
-// registers returns the number of registers that need memory of their own.
-func (p *Program) registers() int { return len(p.fixed) - len(p.inputs) }
+// ownedRegisterCount returns the number of registers that need memory of their own.
+func (p *Program) ownedRegisterCount() int { return len(p.fixed) - len(p.inputs) }
 
 // blockRows returns the number of rows per block for programs with the given total number of registers.
 func blockRows(registers int) int { return max(minBlockRows, blockValues/max(1, registers)) }
 
-// reserve charges the bytes of text that a step is about to produce to the current block of rows. It returns false if
+// chargeTextBytes charges the bytes of text that a step is about to produce to the current block of rows. It returns false if
 // the block exceeds its limit. The step must then return, and the block is abandoned.
-func (e *Evaluator) reserve(bytes int) bool {
+func (e *Evaluator) chargeTextBytes(bytes int) bool {
 	e.text += bytes
 	return e.text <= blockText
 }
@@ -63,12 +63,12 @@ func (e *Evaluator) run(rows arrow.RecordBatch) (*vector, error) {
 			return nil, tidemill.Invalid("column %q is missing", "send every column that the model needs", in.name)
 		}
 		if col := rows.Column(at[0]); !e.load(i, col) {
-			if wider := e.p.wider(rows.Schema()); wider != nil && e.p.schema != wider.schema && !e.grown {
+			if wider := e.p.recompileWidened(rows.Schema()); wider != nil && e.p.schema != wider.schema && !e.grown {
 				*e = *wider.evaluator(e.block)
 				e.grown = true
 				return e.run(rows)
 			}
-			return nil, tidemill.Invalid("column %q has type %s where %s is needed", "send the stream's own column types", in.name, col.DataType(), in.typ.words())
+			return nil, tidemill.Invalid("column %q has type %s where %s is needed", "send the stream's own column types", in.name, col.DataType(), in.typ.describe())
 		}
 	}
 	n, block, text := int(rows.NumRows()), e.block, 0
@@ -190,8 +190,8 @@ func (e *Evaluator) Column(rows arrow.RecordBatch) (column arrow.Array, none int
 	return array.MakeFromData(data), none, nil
 }
 
-// untrue appends to dst the indexes of the rows for which a condition is false or null.
-func (e *Evaluator) untrue(dst []int, rows arrow.RecordBatch) ([]int, error) {
+// appendFalseOrNullRows appends to dst the indexes of the rows for which a condition is false or null.
+func (e *Evaluator) appendFalseOrNullRows(dst []int, rows arrow.RecordBatch) ([]int, error) {
 	v, err := e.run(rows)
 	if err != nil {
 		return dst, err
@@ -213,7 +213,7 @@ func (v *vector) load(arr arrow.Array, typ Type) bool {
 	if bitmap := arr.NullBitmapBytes(); len(bitmap) > 0 {
 		off := arr.Data().Offset()
 		for i := range null {
-			null[i] = bit(bitutil.BitIsNotSet(bitmap, off+i))
+			null[i] = boolToByte(bitutil.BitIsNotSet(bitmap, off+i))
 		}
 	}
 	switch typ {
@@ -224,7 +224,7 @@ func (v *vector) load(arr arrow.Array, typ Type) bool {
 	case Boolean:
 		a, ok := arr.(*array.Boolean)
 		for i := 0; ok && i < n; i++ {
-			v.bits[i] = bit(a.Value(i))
+			v.bits[i] = boolToByte(a.Value(i))
 		}
 		return ok
 	case VarChar:
@@ -233,7 +233,7 @@ func (v *vector) load(arr arrow.Array, typ Type) bool {
 	return v.loadTimes(arr)
 }
 
-func converting[X, Z int8 | int16 | int32 | int64 | uint8 | uint16 | uint32 | uint64 | float32 | float64](dst []Z, src []X) bool {
+func convertNumbers[X, Z int8 | int16 | int32 | int64 | uint8 | uint16 | uint32 | uint64 | float32 | float64](dst []Z, src []X) bool {
 	dst = dst[:len(src)]
 	for i, x := range src {
 		dst[i] = Z(x)
@@ -244,13 +244,13 @@ func converting[X, Z int8 | int16 | int32 | int64 | uint8 | uint16 | uint32 | ui
 func (v *vector) loadInts(arr arrow.Array) bool {
 	switch a := arr.(type) {
 	case *array.Int64:
-		return converting(v.ints, a.Int64Values())
+		return convertNumbers(v.ints, a.Int64Values())
 	case *array.Int32:
-		return converting(v.ints, a.Int32Values())
+		return convertNumbers(v.ints, a.Int32Values())
 	case *array.Int16:
-		return converting(v.ints, a.Int16Values())
+		return convertNumbers(v.ints, a.Int16Values())
 	case *array.Int8:
-		return converting(v.ints, a.Int8Values())
+		return convertNumbers(v.ints, a.Int8Values())
 	case *array.Uint64:
 		for i, x := range a.Uint64Values() {
 			v.ints[i] = int64(x)
@@ -260,11 +260,11 @@ func (v *vector) loadInts(arr arrow.Array) bool {
 		}
 		return true
 	case *array.Uint32:
-		return converting(v.ints, a.Uint32Values())
+		return convertNumbers(v.ints, a.Uint32Values())
 	case *array.Uint16:
-		return converting(v.ints, a.Uint16Values())
+		return convertNumbers(v.ints, a.Uint16Values())
 	case *array.Uint8:
-		return converting(v.ints, a.Uint8Values())
+		return convertNumbers(v.ints, a.Uint8Values())
 	}
 	return false
 }
@@ -274,7 +274,7 @@ func (v *vector) loadNumbers(arr arrow.Array) bool {
 	case *array.Float64:
 		copy(v.nums, a.Float64Values())
 	case *array.Float32:
-		converting(v.nums, a.Float32Values())
+		convertNumbers(v.nums, a.Float32Values())
 	case *array.Float16:
 		for i, x := range a.Values() {
 			v.nums[i] = float64(x.Float32())
@@ -284,7 +284,7 @@ func (v *vector) loadNumbers(arr arrow.Array) bool {
 		if !v.loadInts(arr) {
 			return false
 		}
-		return converting(v.nums, v.ints)
+		return convertNumbers(v.nums, v.ints)
 	}
 	for i, x := range v.nums { // some producers write a missing number as NaN
 		if x != x {
@@ -336,7 +336,7 @@ func (v *vector) loadTimes(arr arrow.Array) bool {
 	by, fits := int64(1), true
 	switch a := arr.(type) {
 	case *array.Timestamp:
-		fits = converting(v.ints, arrow.Int64Traits.CastFromBytes(arrow.TimestampTraits.CastToBytes(a.TimestampValues())))
+		fits = convertNumbers(v.ints, arrow.Int64Traits.CastFromBytes(arrow.TimestampTraits.CastToBytes(a.TimestampValues())))
 		switch a.DataType().(*arrow.TimestampType).Unit {
 		case arrow.Second:
 			by = second

@@ -318,7 +318,7 @@ func TestColumns(t *testing.T) {
 	s := &tidemill.Spec{Where: "b", Columns: []tidemill.MemorySpec{
 		{Name: "x", Expr: "x * 2"}, {Name: "n", Expr: "x + i"}, {Name: "seen", Count: "*"},
 	}}
-	c, err := expr.Of(s, schema)
+	c, err := expr.CompileSpec(s, schema)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -327,11 +327,11 @@ func TestColumns(t *testing.T) {
 	if out, err := m.Excluded(rec); err != nil || !slices.Equal(out, []int{1, 2}) {
 		t.Errorf("excluded: %v %v", out, err)
 	}
-	view, err := m.View(rec)
+	view, err := m.WithComputedColumns(rec)
 	if err != nil {
 		t.Fatal(err)
 	}
-	columns, _, err := m.Made(rec)
+	columns, _, err := m.EvalAll(rec)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -340,10 +340,10 @@ func TestColumns(t *testing.T) {
 			t.Errorf("%s", text)
 		}
 	}
-	if again, _ := m.View(rec); again != view {
+	if again, _ := m.WithComputedColumns(rec); again != view {
 		t.Error("the same rows were computed twice")
 	}
-	if reads, made := c.Reads("n"); !made || !slices.Equal(reads, []string{"x", "i"}) {
+	if reads, made := c.SourceColumns("n"); !made || !slices.Equal(reads, []string{"x", "i"}) {
 		t.Errorf("n is made of %v", reads)
 	}
 	for _, bad := range []struct {
@@ -360,7 +360,7 @@ func TestColumns(t *testing.T) {
 		c := *s
 		c.Columns = slices.Clone(s.Columns)
 		bad.change(&c)
-		if _, err := expr.Of(&c, schema); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), bad.want) {
+		if _, err := expr.CompileSpec(&c, schema); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), bad.want) {
 			t.Errorf("%v, want %s", err, bad.want)
 		}
 	}

@@ -15,7 +15,7 @@ type function struct {
 	form             string
 }
 
-func (f function) takes() string {
+func (f function) describeArgCount() string {
 	switch {
 	case f.maxArgs == 0:
 		return fmt.Sprintf("%d values or more", f.minArgs)
@@ -86,9 +86,9 @@ var aggregates = map[string]string{
 
 const forHistory = "write MAX_BY(item, ts, 20) OVER a window for the last 20 items"
 
-// Aggregate reports whether word is an aggregate function. If the function is not supported, remedy describes an
+// IsAggregate reports whether word is an aggregate function. If the function is not supported, remedy describes an
 // alternative.
-func Aggregate(word string) (remedy string, ok bool) {
+func IsAggregate(word string) (remedy string, ok bool) {
 	remedy, ok = aggregates[strings.ToUpper(word)]
 	return remedy, ok
 }

@@ -107,7 +107,7 @@ func lex(text string) []Token {
 			}
 			at += end + 2
 		case r == '\'' || r == '"':
-			s, n := quoted(rest, at)
+			s, n := lexQuoted(rest, at)
 			if r == '"' {
 				add(Name, s, at+n)
 			} else {
@@ -128,7 +128,7 @@ func lex(text string) []Token {
 			}
 			add(Word, rest[:n], at+n)
 		default:
-			foreign(r, rest, at)
+			rejectDialectChars(r, rest, at)
 			n := size
 			for _, s := range symbols {
 				if strings.HasPrefix(rest, s) {
@@ -144,8 +144,8 @@ func lex(text string) []Token {
 
 func letter(r rune) bool { return r == '_' || unicode.IsLetter(r) || unicode.IsMark(r) }
 
-// foreign rejects characters that other SQL dialects or text editors produce, and suggests the right ones.
-func foreign(r rune, rest string, at int) {
+// rejectDialectChars rejects characters that other SQL dialects or text editors produce, and suggests the right ones.
+func rejectDialectChars(r rune, rest string, at int) {
 	switch r {
 	case '`':
 		name, _, _ := strings.Cut(rest[1:], "`")
@@ -167,9 +167,9 @@ func foreign(r rune, rest string, at int) {
 	}
 }
 
-// quoted parses the quoted text at the start of rest. It returns the content, and the length including both quotes. A
+// lexQuoted parses the quoted text at the start of rest. It returns the content, and the length including both quotes. A
 // doubled quote stands for one quote.
-func quoted(rest string, at int) (string, int) {
+func lexQuoted(rest string, at int) (string, int) {
 	quote := rest[0]
 	var b strings.Builder
 	for i := 1; i < len(rest); i++ {
@@ -219,13 +219,13 @@ func numberEnd(s string) int {
 	return n
 }
 
-// fail aborts parsing by panicking with an *Error, which Catch recovers.
+// fail aborts parsing by panicking with an *Error, which RecoverError recovers.
 func fail(at int, remedy, what string, args ...any) {
 	panic(&Error{At: at, What: fmt.Sprintf(what, args...), Remedy: remedy})
 }
 
-// Catch must be deferred. It recovers from Parser.Fail and stores the error in err.
-func Catch(err *error) {
+// RecoverError must be deferred. It recovers from Parser.Fail and stores the error in err.
+func RecoverError(err *error) {
 	switch e := recover().(type) {
 	case nil:
 	case *Error:

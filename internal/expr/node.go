@@ -242,10 +242,10 @@ func (n *Node) Walk(f func(*Node)) {
 	}
 }
 
-// whole returns the value of n if it is an integer literal, possibly negated.
-func (n *Node) whole() (int64, bool) {
+// intLiteral returns the value of n if it is an integer literal, possibly negated.
+func (n *Node) intLiteral() (int64, bool) {
 	if n.Op == OpNeg {
-		v, ok := n.Args[0].whole()
+		v, ok := n.Args[0].intLiteral()
 		return -v, ok
 	}
 	v, err := strconv.ParseInt(strings.ReplaceAll(n.Name, "_", ""), 10, 64)

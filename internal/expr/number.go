@@ -5,13 +5,13 @@ import (
 	"strings"
 )
 
-// fraction is the kind of a non-integer number. All kinds are computed in float64. As in DuckDB, a FLOAT is rounded to
+// floatKind is the kind of a non-integer number. All kinds are computed in float64. As in DuckDB, a FLOAT is rounded to
 // 32 bits after each step. A DECIMAL, such as 0.5 or n * 0.5, is rounded to its decimal places. A DOUBLE is not rounded
 // further.
-type fraction uint8
+type floatKind uint8
 
 const (
-	double fraction = iota
+	double floatKind = iota
 	float
 	decimal
 )
@@ -19,8 +19,8 @@ const (
 // maxPlaces is the maximum number of places in a decimal. A number with more places becomes a double.
 const maxPlaces = 15
 
-// literal returns the kind and the decimal places of a numeric literal.
-func literal(text string) (fraction, int) {
+// literalKind returns the kind and the decimal places of a numeric literal.
+func literalKind(text string) (floatKind, int) {
 	if strings.ContainsAny(text, "eE") {
 		return double, 0
 	}
@@ -32,34 +32,36 @@ func literal(text string) (fraction, int) {
 }
 
 // exact reports whether a value is a whole number or a decimal.
-func (v value) exact() bool { return v.typ == BigInt || v.typ == Double && v.fraction == decimal }
+func (v typedRegister) exact() bool {
+	return v.typ == BigInt || v.typ == Double && v.floatKind == decimal
+}
 
-// common returns the kind in which two numbers are combined or compared.
-func common(x, y value) fraction {
+// commonKind returns the kind in which two numbers are combined or compared.
+func commonKind(x, y typedRegister) floatKind {
 	switch {
 	case x.exact() && y.exact():
 		return decimal
-	case x.fraction == float && (y.exact() || y.fraction == float), y.fraction == float && x.exact():
+	case x.floatKind == float && (y.exact() || y.floatKind == float), y.floatKind == float && x.exact():
 		return float
 	}
 	return double
 }
 
-// kind converts v to the given kind of non-integer number. Integers and decimals may be converted to any kind, and
+// toFloatKind converts v to the given kind of non-integer number. Integers and decimals may be converted to any kind, and
 // other numbers to their own kind or to double.
-func (b *builder) kind(v value, to fraction, places int) value {
-	v = b.double(v)
-	if to == float && v.fraction != float {
-		v = b.step(v.n, Double, func(reg int) step { return mapNums(v.reg, reg, single) })
+func (b *builder) toFloatKind(v typedRegister, to floatKind, places int) typedRegister {
+	v = b.toDouble(v)
+	if to == float && v.floatKind != float {
+		v = b.step(v.n, Double, func(reg int) step { return mapNums(v.reg, reg, roundToFloat32) })
 	}
-	v.fraction, v.places = to, places
+	v.floatKind, v.places = to, places
 	return v
 }
 
-func single(x float64) float64 { return float64(float32(x)) }
+func roundToFloat32(x float64) float64 { return float64(float32(x)) }
 
-// rounded rounds a computed value to the precision of its kind.
-func (b *builder) rounded(v value, to fraction, places int) value {
+// roundToPrecision rounds a computed value to the precision of its kind.
+func (b *builder) roundToPrecision(v typedRegister, to floatKind, places int) typedRegister {
 	switch {
 	case to == decimal && places > maxPlaces:
 		to = double
@@ -74,14 +76,14 @@ func (b *builder) rounded(v value, to fraction, places int) value {
 			})
 		})
 	case to == float:
-		v = b.step(v.n, Double, func(reg int) step { return mapNums(v.reg, reg, single) })
+		v = b.step(v.n, Double, func(reg int) step { return mapNums(v.reg, reg, roundToFloat32) })
 	}
-	v.fraction, v.places = to, places
+	v.floatKind, v.places = to, places
 	return v
 }
 
-// places returns the number of decimal places in the result of op on two decimals.
-func places(op Op, x, y value) int {
+// resultDecimalPlaces returns the number of decimal places in the result of op on two decimals.
+func resultDecimalPlaces(op Op, x, y typedRegister) int {
 	if op == "*" {
 		return x.places + y.places
 	}
@@ -111,7 +113,7 @@ func roundPlaces(has, n int) func(float64) float64 {
 }
 
 // wholeAway rounds to the nearest integer, with halves away from 0. Casts from decimals and text round this way.
-func wholeAway(v float64) (int64, bool) { return wholeOf(math.Round(v)) }
+func wholeAway(v float64) (int64, bool) { return roundToInt(math.Round(v)) }
 
 // textOfFloat formats v with the fewest digits that identify it as a float32.
 func textOfFloat(v float64) string { return formatFloat(v, 32) }

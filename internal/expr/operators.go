@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/edition"
 )
 
-func (b *builder) arithmetic(n *Node) value {
+func (b *builder) arithmetic(n *Node) typedRegister {
 	x, y := b.compile(n.Args[0]), b.compile(n.Args[1])
 	if n.Op == "+" || n.Op == "-" {
 		noTimes(n, x, y)
@@ -19,16 +19,16 @@ func (b *builder) arithmetic(n *Node) value {
 		f := map[Op]func(x, y int64) (int64, bool){"+": addInts, "-": subInts, "*": mulInts, "%": modInts}[n.Op]
 		return b.step(n, BigInt, func(to int) step { return mapInts2(x.reg, y.reg, to, f) })
 	}
-	as, to := common(x, y), places(n.Op, x, y)
+	as, to := commonKind(x, y), resultDecimalPlaces(n.Op, x, y)
 	if n.Op == "/" && as == decimal {
 		as = double
 	}
-	x, y = b.kind(x, as, x.places), b.kind(y, as, y.places)
-	return b.rounded(b.step(n, Double, func(to int) step { return arithmetic(x.reg, y.reg, to, n.Op) }), as, to)
+	x, y = b.toFloatKind(x, as, x.places), b.toFloatKind(y, as, y.places)
+	return b.roundToPrecision(b.step(n, Double, func(to int) step { return arithmetic(x.reg, y.reg, to, n.Op) }), as, to)
 }
 
 // noTimes rejects arithmetic on two times and + on two texts, with advice on what to write instead.
-func noTimes(n *Node, x, y value) {
+func noTimes(n *Node, x, y typedRegister) {
 	switch {
 	case x.typ == Timestamp && y.typ == Timestamp:
 		fail(n.At, fmt.Sprintf("write EXTRACT(EPOCH FROM %s) - EXTRACT(EPOCH FROM %s), in seconds", clip(x.n.String()), clip(y.n.String())), "times cannot be subtracted")
@@ -38,8 +38,8 @@ func noTimes(n *Node, x, y value) {
 }
 
 // compare makes a comparison of two values.
-func (b *builder) compare(n *Node, x, y value, op string) value {
-	x, y = b.alike(n, x, y, true)
+func (b *builder) compare(n *Node, x, y typedRegister, op string) typedRegister {
+	x, y = b.toCommonType(n, x, y, true)
 	if op == "=" || op == "<>" {
 		x, y = b.againstEmpty(n, x, y), b.againstEmpty(n, y, x)
 	}
@@ -58,18 +58,18 @@ func (b *builder) compare(n *Node, x, y value, op string) value {
 
 // againstEmpty prepares v for a test of equality with other. In editions that read an empty text as null, the test
 // against the empty literal could never be true. A null then counts as empty, so the test finds the missing texts.
-func (b *builder) againstEmpty(n *Node, v, other value) value {
+func (b *builder) againstEmpty(n *Node, v, other typedRegister) typedRegister {
 	if !edition.EmptyIsNull.In(b.p.rules) || v.typ != VarChar || v.n.Op == OpNull || other.n.Op != OpText || other.n.Name != "" {
 		return v
 	}
 	return b.step(n, VarChar, func(to int) step { return coalesce(v.reg, other.reg, to, VarChar) })
 }
 
-// alike converts two values to a common type. comparing is set if they will be compared, rather than merged into one
+// toCommonType converts two values to a common type. comparing is set if they will be compared, rather than merged into one
 // result.
-func (b *builder) alike(n *Node, x, y value, comparing bool) (value, value) {
+func (b *builder) toCommonType(n *Node, x, y typedRegister, comparing bool) (typedRegister, typedRegister) {
 	if comparing {
-		for _, v := range []value{x, y} {
+		for _, v := range []typedRegister{x, y} {
 			if v.n.Op == OpNull {
 				other := x
 				if v == x {
@@ -80,7 +80,7 @@ func (b *builder) alike(n *Node, x, y value, comparing bool) (value, value) {
 		}
 	}
 	switch {
-	case x.typ == y.typ && x.typ != Null && (x.typ != Double || x.fraction == y.fraction && x.places == y.places):
+	case x.typ == y.typ && x.typ != Null && (x.typ != Double || x.floatKind == y.floatKind && x.places == y.places):
 		return x, y
 	case x.typ == Null && y.typ == Null:
 		return b.null(x.n, BigInt), b.null(y.n, BigInt)
@@ -88,16 +88,16 @@ func (b *builder) alike(n *Node, x, y value, comparing bool) (value, value) {
 		return b.null(x.n, y.typ), y
 	case y.typ == Null:
 		return x, b.null(y.n, x.typ)
-	case x.typ.number() && y.typ.number():
-		as, to := common(x, y), max(x.places, y.places)
-		return b.kind(x, as, to), b.kind(y, as, to)
+	case x.typ.isNumeric() && y.typ.isNumeric():
+		as, to := commonKind(x, y), max(x.places, y.places)
+		return b.toFloatKind(x, as, to), b.toFloatKind(y, as, to)
 	case x.typ == Timestamp && y.n.Op == OpText:
-		return x, b.moment(y.n)
+		return x, b.compileTimeLiteral(y.n)
 	case y.typ == Timestamp && x.n.Op == OpText:
-		return b.moment(x.n), y
-	case comparing && x.typ == Boolean && y.typ.number():
+		return b.compileTimeLiteral(x.n), y
+	case comparing && x.typ == Boolean && y.typ.isNumeric():
 		return b.cast(x.n, x, y.typ), y
-	case comparing && y.typ == Boolean && x.typ.number():
+	case comparing && y.typ == Boolean && x.typ.isNumeric():
 		return x, b.cast(y.n, y, x.typ)
 	}
 	if y.typ == VarChar && x.typ != VarChar && x.n.Op != OpText {
@@ -105,7 +105,7 @@ func (b *builder) alike(n *Node, x, y value, comparing bool) (value, value) {
 	}
 	remedy := fmt.Sprintf("write CAST(%s AS %s)", clip(x.n.String()), y.typ)
 	switch {
-	case x.n.Op == OpText && y.typ.number():
+	case x.n.Op == OpText && y.typ.isNumeric():
 		if _, err := strconv.ParseFloat(x.n.Name, 64); err == nil {
 			remedy = "write " + x.n.Name + " without quotes"
 		} else {
@@ -113,7 +113,7 @@ func (b *builder) alike(n *Node, x, y value, comparing bool) (value, value) {
 		}
 	case x.typ == VarChar && (y.n.Op == OpWhole || y.n.Op == OpNumber):
 		remedy = fmt.Sprintf("write %s, or CAST(%s AS DOUBLE)", QuoteText(y.n.Name), clip(x.n.String()))
-	case y.typ == Timestamp && x.typ.number() || x.typ == Timestamp && y.typ.number():
+	case y.typ == Timestamp && x.typ.isNumeric() || x.typ == Timestamp && y.typ.isNumeric():
 		if x.typ != Timestamp {
 			x, y = y, x
 		}
@@ -123,11 +123,11 @@ func (b *builder) alike(n *Node, x, y value, comparing bool) (value, value) {
 	if !comparing {
 		what = "values of one column have one type: " + what
 	}
-	fail(n.At, remedy, what, clip(x.n.String()), x.typ.words(), clip(y.n.String()), y.typ.words())
+	fail(n.At, remedy, what, clip(x.n.String()), x.typ.describe(), clip(y.n.String()), y.typ.describe())
 	return x, y
 }
 
-func (b *builder) in(n *Node) value {
+func (b *builder) compileIn(n *Node) typedRegister {
 	x := b.compile(n.Args[0])
 	if x.typ == VarChar && !slices.ContainsFunc(n.Args[1:], func(a *Node) bool { return a.Op != OpText }) {
 		set := map[string]bool{}
@@ -137,17 +137,17 @@ func (b *builder) in(n *Node) value {
 		if empty := slices.IndexFunc(n.Args[1:], func(a *Node) bool { return a.Name == "" }); empty >= 0 {
 			x = b.againstEmpty(n, x, b.compile(n.Args[1+empty]))
 		}
-		return b.step(n, Boolean, func(to int) step { return among(x.reg, to, set, textsOf) })
+		return b.step(n, Boolean, func(to int) step { return inSetStep(x.reg, to, set, textsOf) })
 	}
-	if x.typ == BigInt && !slices.ContainsFunc(n.Args[1:], func(a *Node) bool { _, ok := a.whole(); return !ok }) {
+	if x.typ == BigInt && !slices.ContainsFunc(n.Args[1:], func(a *Node) bool { _, ok := a.intLiteral(); return !ok }) {
 		set := map[int64]bool{}
 		for _, a := range n.Args[1:] {
-			i, _ := a.whole()
+			i, _ := a.intLiteral()
 			set[i] = true
 		}
-		return b.step(n, Boolean, func(to int) step { return among(x.reg, to, set, intsOf) })
+		return b.step(n, Boolean, func(to int) step { return inSetStep(x.reg, to, set, intsOf) })
 	}
-	var found value
+	var found typedRegister
 	for i, a := range n.Args[1:] {
 		v := b.compile(a)
 		same := b.null(a, Boolean)
@@ -164,36 +164,36 @@ func (b *builder) in(n *Node) value {
 	return found
 }
 
-// cases compiles a CASE expression, nesting its branches from the last to the first.
-func (b *builder) cases(n *Node) value {
+// compileCase compiles a CASE expression, nesting its branches from the last to the first.
+func (b *builder) compileCase(n *Node) typedRegister {
 	args, condition := n.Args, b.condition
 	if n.Op == OpCaseOf {
 		operand := b.compile(args[0])
-		args, condition = args[1:], func(when *Node) value { return b.compare(when, operand, b.compile(when.Args[0]), "=") }
+		args, condition = args[1:], func(when *Node) typedRegister { return b.compare(when, operand, b.compile(when.Args[0]), "=") }
 	}
 	last := len(args) - 1
-	conds := make([]value, 0, last/2)
-	results := make([]value, 0, last/2+1)
+	conds := make([]typedRegister, 0, last/2)
+	results := make([]typedRegister, 0, last/2+1)
 	for i := 0; i < last; i += 2 {
 		conds, results = append(conds, condition(args[i])), append(results, b.compile(args[i+1]))
 	}
-	results = b.together(n, append(results, b.compile(args[last])))
+	results = b.unifyResultTypes(n, append(results, b.compile(args[last])))
 	out := results[len(results)-1]
 	for i := len(conds) - 1; i >= 0; i-- {
 		cond, then, otherwise := conds[i], results[i], out
-		out = b.step(n, then.typ, func(to int) step { return choose(cond.reg, then.reg, otherwise.reg, to, then.typ) })
-		out.timeKind, out.fraction, out.places = then.timeKind, then.fraction, then.places
+		out = b.step(n, then.typ, func(to int) step { return ifElseStep(cond.reg, then.reg, otherwise.reg, to, then.typ) })
+		out.timeKind, out.floatKind, out.places = then.timeKind, then.floatKind, then.places
 	}
 	return out
 }
 
-// together converts the alternative values of one result to a common type.
-func (b *builder) together(n *Node, vs []value) []value {
+// unifyResultTypes converts the alternative values of one result to a common type.
+func (b *builder) unifyResultTypes(n *Node, vs []typedRegister) []typedRegister {
 	for i := 1; i < len(vs); i++ { // widen the first value to the common type, then convert the others to it
-		vs[0], _ = b.alike(n, vs[0], vs[i], false)
+		vs[0], _ = b.toCommonType(n, vs[0], vs[i], false)
 	}
 	for i := 1; i < len(vs); i++ {
-		vs[0], vs[i] = b.alike(n, vs[0], vs[i], false)
+		vs[0], vs[i] = b.toCommonType(n, vs[0], vs[i], false)
 	}
 	return vs
 }

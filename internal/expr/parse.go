@@ -16,7 +16,7 @@ const (
 )
 
 // Parser parses a text from its beginning. Its methods report errors by calling Fail, which panics, so callers must
-// defer Catch.
+// defer RecoverError.
 type Parser struct {
 	text   string
 	tokens []Token
@@ -36,7 +36,7 @@ func NewParser(text string) *Parser {
 
 // Parse reads an expression. The error is an *Error.
 func Parse(text string, tables ...string) (n *Node, err error) {
-	defer Catch(&err)
+	defer RecoverError(&err)
 	p := NewParser(text)
 	p.Tables = tables
 	if p.Peek().Kind == End {
@@ -49,8 +49,8 @@ func Parse(text string, tables ...string) (n *Node, err error) {
 	return n, nil
 }
 
-// Names returns the columns that an expression reads, or nil if it cannot be parsed.
-func Names(text string) []string {
+// ReferencedColumns returns the columns that an expression reads, or nil if it cannot be parsed.
+func ReferencedColumns(text string) []string {
 	n, err := Parse(text)
 	if text == "" || err != nil {
 		return nil
@@ -119,8 +119,8 @@ var reserved = func() map[string]bool {
 // syntax lists the keywords that end an expression or occur inside one. They cannot be column names without quotes.
 var syntax = strings.Fields("AND OR NOT IS IN BETWEEN LIKE WHEN THEN ELSE END AS FROM WHERE WINDOW OVER SELECT GROUP HAVING ORDER LIMIT UNION JOIN ON")
 
-// Foreign fails if the next token, after an expression, is an operator of another SQL dialect.
-func (p *Parser) Foreign() {
+// RejectDialectOperator fails if the next token, after an expression, is an operator of another SQL dialect.
+func (p *Parser) RejectDialectOperator() {
 	t := p.Peek()
 	if t.Kind != Word {
 		return
@@ -147,7 +147,7 @@ func (p *Parser) Foreign() {
 
 // unexpected fails with a suitable message for a token that cannot follow an expression.
 func (p *Parser) unexpected(t Token) {
-	p.Foreign()
+	p.RejectDialectOperator()
 	switch up := strings.ToUpper(t.Text); {
 	case t.Kind == Symbol && t.Text == ",":
 		fail(t.At, "write one expression", "unexpected comma after the expression")
@@ -192,7 +192,7 @@ func (p *Parser) expr(outer int) *Node {
 		fail(p.Peek().At, "divide it among several columns", "expressions are nested more than %d levels deep", maxDepth)
 	}
 	defer func() { p.depth-- }()
-	left := p.prefix()
+	left := p.parseOperand()
 	for {
 		t := p.Peek()
 		op := ""
@@ -238,16 +238,16 @@ func (p *Parser) expr(outer int) *Node {
 		var n *Node
 		switch op {
 		case "IS":
-			n = p.is(left, t.At)
+			n = p.parseIsNull(left, t.At)
 		case "AT":
 			const form = "write ts AT TIME ZONE 'Europe/Berlin'"
 			p.Next()
 			p.Expect("ZONE", form)
-			n = p.node(OpZone, t.At, p.zone(form), left)
+			n = p.node(OpZone, t.At, p.parseTimeZone(form), left)
 		case "::":
 			n = p.node(OpCast, t.At, p.castType(), left)
 		case "IN":
-			n = p.in(left, t.At)
+			n = p.parseInList(left, t.At)
 		case "BETWEEN":
 			low := p.expr(bindIn)
 			if !p.Is("AND") {
@@ -271,8 +271,8 @@ func (p *Parser) expr(outer int) *Node {
 	}
 }
 
-// zone reads the name of a time zone.
-func (p *Parser) zone(form string) string {
+// parseTimeZone reads the name of a time zone.
+func (p *Parser) parseTimeZone(form string) string {
 	t := p.Next()
 	if t.Kind != Text {
 		fail(t.At, form, "the name of a time zone must be in single quotes")
@@ -280,8 +280,8 @@ func (p *Parser) zone(form string) string {
 	return t.Text
 }
 
-// is parses the remainder of an IS NULL or IS NOT NULL test, after the keyword IS.
-func (p *Parser) is(left *Node, at int) *Node {
+// parseIsNull parses the remainder of an IS NULL or IS NOT NULL test, after the keyword IS.
+func (p *Parser) parseIsNull(left *Node, at int) *Node {
 	op := OpIsNull
 	if p.Accept("NOT") {
 		op = OpIsValue
@@ -297,8 +297,8 @@ func (p *Parser) is(left *Node, at int) *Node {
 	return nil
 }
 
-// in parses the list of values that follows the keyword IN.
-func (p *Parser) in(left *Node, at int) *Node {
+// parseInList parses the list of values that follows the keyword IN.
+func (p *Parser) parseInList(left *Node, at int) *Node {
 	if !p.Accept("(") {
 		fail(p.Peek().At, "write x IN (1, 2)", "IN takes a list in brackets")
 	}
@@ -332,8 +332,8 @@ func (p *Parser) args(end string) []*Node {
 	}
 }
 
-// prefix parses an operand: a literal, a column, a call, a unary operation or an expression in parentheses.
-func (p *Parser) prefix() *Node {
+// parseOperand parses an operand: a literal, a column, a call, a unary operation or an expression in parentheses.
+func (p *Parser) parseOperand() *Node {
 	t := p.Next()
 	switch t.Kind {
 	case Number:
@@ -343,7 +343,7 @@ func (p *Parser) prefix() *Node {
 	case Name:
 		return p.column(t)
 	case Word:
-		return p.word(t)
+		return p.parseWordOperand(t)
 	case End:
 		fail(t.At, "", "a value is missing at the end")
 	}
@@ -408,8 +408,8 @@ func (p *Parser) column(t Token) *Node {
 	return n
 }
 
-// word parses an operand that begins with the unquoted word t.
-func (p *Parser) word(t Token) *Node {
+// parseWordOperand parses an operand that begins with the unquoted word t.
+func (p *Parser) parseWordOperand(t Token) *Node {
 	up := strings.ToUpper(t.Text)
 	call := p.Is("(")
 	switch {
@@ -420,7 +420,7 @@ func (p *Parser) word(t Token) *Node {
 	case up == "TRUE" || up == "FALSE":
 		return p.node(OpBool, t.At, up)
 	case up == "CASE":
-		return p.cases(t)
+		return p.parseCase(t)
 	case (up == "TIMESTAMP" || up == "DATE" || up == "TIMESTAMPTZ") && p.Peek().Kind == Text:
 		return p.node(OpTime, t.At, p.Next().Text)
 	case up == "INTERVAL":
@@ -447,7 +447,7 @@ func (p *Parser) word(t Token) *Node {
 		return n
 	case "TIMEZONE":
 		const form = "write TIMEZONE('Europe/Berlin', ts)"
-		name := p.zone(form)
+		name := p.parseTimeZone(form)
 		p.Expect(",", form)
 		n := p.node(OpZone, t.At, name, p.expr(0))
 		p.Expect(")", form)
@@ -458,7 +458,7 @@ func (p *Parser) word(t Token) *Node {
 			fail(part.At, "write EXTRACT(HOUR FROM ts)", "EXTRACT takes a part of a time, FROM and the time")
 		}
 		p.Next()
-		n := p.node(OpExtract, t.At, partOf(part), p.expr(0))
+		n := p.node(OpExtract, t.At, parseTimePart(part), p.expr(0))
 		p.Expect(")", "write EXTRACT(HOUR FROM ts)")
 		return n
 	}
@@ -475,7 +475,7 @@ func (p *Parser) word(t Token) *Node {
 		}
 	}
 	if len(args) < f.minArgs || f.maxArgs > 0 && len(args) > f.maxArgs {
-		fail(t.At, "write "+f.form, "%s takes %s, not %d", up, f.takes(), len(args))
+		fail(t.At, "write "+f.form, "%s takes %s, not %d", up, f.describeArgCount(), len(args))
 	}
 	return p.node(OpCall, t.At, up, args...)
 }
@@ -492,8 +492,8 @@ func (p *Parser) substring() []*Node {
 	return args
 }
 
-// cases parses a CASE expression, in the form CASE WHEN … or CASE x WHEN ….
-func (p *Parser) cases(t Token) *Node {
+// parseCase parses a CASE expression, in the form CASE WHEN … or CASE x WHEN ….
+func (p *Parser) parseCase(t Token) *Node {
 	const form = "write CASE WHEN amount > 100 THEN 'high' ELSE 'low' END"
 	n := p.node(OpCase, t.At, "")
 	if !p.Is("WHEN") {
@@ -554,7 +554,7 @@ func (p *Parser) castType() string {
 // parts lists the parts of a time that EXTRACT accepts.
 var parts = []string{"YEAR", "QUARTER", "MONTH", "WEEK", "DAY", "DOW", "ISODOW", "DOY", "HOUR", "MINUTE", "SECOND", "EPOCH"}
 
-func partOf(t Token) string {
+func parseTimePart(t Token) string {
 	up := strings.ToUpper(t.Text)
 	if slices.Contains(parts, up) {
 		return up

@@ -13,14 +13,14 @@ type Program struct {
 	columns  []string
 	node     *Node
 	schema   *arrow.Schema
-	files    *files
+	files    *modelFiles
 	rules    int  // edition of the job or pipe
 	slow     bool // true if the program evaluates a model with SCORE
 }
 
-// wider recompiles the program for a schema in which some integer columns have been widened to floats. It returns nil
+// recompileWidened recompiles the program for a schema in which some integer columns have been widened to floats. It returns nil
 // if the types differ in any other way.
-func (p *Program) wider(rows *arrow.Schema) *Program {
+func (p *Program) recompileWidened(rows *arrow.Schema) *Program {
 	fields := p.schema.Fields()
 	for _, name := range p.columns {
 		at := rows.FieldIndices(name)
@@ -35,7 +35,7 @@ func (p *Program) wider(rows *arrow.Schema) *Program {
 		}
 		fields[i].Type = rows.Field(at[0]).Type
 	}
-	again, err := compileFor(p.node, arrow.NewSchema(fields, nil), p.rules, p.files, false)
+	again, err := compileWithFiles(p.node, arrow.NewSchema(fields, nil), p.rules, p.files, false)
 	if err != nil {
 		return nil
 	}
@@ -59,13 +59,13 @@ func (p *Program) Columns() []string { return p.columns }
 // differs from the topic's only in case, Compile changes it to the topic's spelling. rules is the edition of the job
 // or pipe.
 func Compile(n *Node, schema *arrow.Schema, rules int) (p *Program, err error) {
-	return compileFor(n, schema, rules, nil, true)
+	return compileWithFiles(n, schema, rules, nil, true)
 }
 
-// compileFor is like Compile, but lets SCORE use the model files in f. If f is nil, SCORE is not allowed. Unless
+// compileWithFiles is like Compile, but lets SCORE use the model files in f. If f is nil, SCORE is not allowed. Unless
 // suggest is set, the error for an unknown column has no remedy, which saves a search of the whole schema.
-func compileFor(n *Node, schema *arrow.Schema, rules int, f *files, suggest bool) (p *Program, err error) {
-	defer Catch(&err)
+func compileWithFiles(n *Node, schema *arrow.Schema, rules int, f *modelFiles, suggest bool) (p *Program, err error) {
+	defer RecoverError(&err)
 	b := builder{schema: schema, files: f, suggest: suggest, p: &Program{node: n, schema: schema, files: f, rules: rules}}
 	v := b.compile(n)
 	if v.typ == Null {

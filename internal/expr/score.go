@@ -18,8 +18,8 @@ import (
 // SCORE('model.txt') is the prediction for the row by a model that another library trained: the log-odds of a class, or
 // a number. The model's inputs are the topic's columns with the same names, or the arguments that follow the file name.
 
-// files holds the model files and settings that SCORE can use.
-type files struct {
+// modelFiles holds the model files and settings that SCORE can use.
+type modelFiles struct {
 	sums   map[string]string // SHA-256 of each file, keyed by file name
 	except []string          // columns that are never matched to inputs by position: label, weight and time
 	label  []string          // the label's positive values
@@ -31,36 +31,36 @@ type files struct {
 	sample arrow.RecordBatch // sample of the topic's rows, set by FindCategorical; otherwise nil
 }
 
-func filesOf(s *tidemill.Spec) *files {
-	f := &files{sums: s.Files, except: []string{s.Label.Column, s.Weight, s.Time.Column}, label: s.Label.Positive, former: !edition.ModelFileRules.In(s.Rules)}
+func filesOf(s *tidemill.Spec) *modelFiles {
+	f := &modelFiles{sums: s.Files, except: []string{s.Label.Column, s.Weight, s.Time.Column}, label: s.Label.Positive, former: !edition.ModelFileRules.In(s.Rules)}
 	if s.Import != nil {
 		f.former, f.facts = false, *s.Import
 	}
 	return f
 }
 
-// ModelOf returns the model in a file as the job s reads it, or nil if the file is not loaded in this process.
-func ModelOf(s *tidemill.Spec, file string) *trained.Model { return filesOf(s).model(file) }
+// LoadedModel returns the model in a file as the job s reads it, or nil if the file is not loaded in this process.
+func LoadedModel(s *tidemill.Spec, file string) *trained.Model { return filesOf(s).model(file) }
 
-func (f *files) model(name string) *trained.Model {
-	m := trained.Held(f.sums[name])
+func (f *modelFiles) model(name string) *trained.Model {
+	m := trained.CachedModel(f.sums[name])
 	if m != nil && f.former {
-		return m.Former()
+		return m.LegacyInterpretation()
 	}
 	return m
 }
 
 // remedy chooses between two wordings of a remedy: the one for the import command while an import is being checked, and
 // otherwise the one for SCORE.
-func (f *files) remedy(ofScore, ofImport string) string {
+func (f *modelFiles) remedy(ofScore, ofImport string) string {
 	if f.joins != nil {
 		return ofImport
 	}
 	return ofScore
 }
 
-// Scored returns the names of the model files that the expressions of s use.
-func Scored(s *tidemill.Spec) []string {
+// ScoredFileNames returns the names of the model files that the expressions of s use.
+func ScoredFileNames(s *tidemill.Spec) []string {
 	var names []string
 	seen := map[string]bool{}
 	for i := range s.Columns {
@@ -81,21 +81,21 @@ func Scored(s *tidemill.Spec) []string {
 	return names
 }
 
-// FilesOf returns the SHA-256 of the model files that each column of s uses, keyed by column name.
-func FilesOf(s *tidemill.Spec) map[string][]string {
+// FileHashesByColumn returns the SHA-256 of the model files that each column of s uses, keyed by column name.
+func FileHashesByColumn(s *tidemill.Spec) map[string][]string {
 	out := map[string][]string{}
 	for i := range s.Columns {
 		one := *s
 		one.Columns = s.Columns[i : i+1]
-		for _, name := range Scored(&one) {
+		for _, name := range ScoredFileNames(&one) {
 			out[s.Columns[i].Name] = append(out[s.Columns[i].Name], s.Files[name])
 		}
 	}
 	return out
 }
 
-// Score returns the SCORE expression for a file, an optional class, and the named input columns.
-func Score(file, class string, columns []string) string {
+// ScoreExpression returns the SCORE expression for a file, an optional class, and the named input columns.
+func ScoreExpression(file, class string, columns []string) string {
 	n := &Node{Op: OpCall, Name: "SCORE", Args: []*Node{{Op: OpText, Name: file}}}
 	if class != "" {
 		n.Args = append(n.Args, &Node{Op: OpText, Name: class})
@@ -106,9 +106,9 @@ func Score(file, class string, columns []string) string {
 	return n.String()
 }
 
-// Meaning returns a canonical form of n for comparing it with an earlier spec. It omits the file name of a SCORE,
+// CanonicalForm returns a canonical form of n for comparing it with an earlier spec. It omits the file name of a SCORE,
 // because a score keeps its meaning when the file is replaced.
-func (n *Node) Meaning() string {
+func (n *Node) CanonicalForm() string {
 	if n.Op != OpCall || n.Name != "SCORE" {
 		return n.String()
 	}
@@ -119,8 +119,8 @@ func (n *Node) Meaning() string {
 
 const scoreForm = "write SCORE('model.txt') in a column of its own"
 
-// score compiles a call of SCORE: the model's inputs and its prediction.
-func (b *builder) score(n *Node) value {
+// compileScore compiles a call of SCORE: the model's inputs and its prediction.
+func (b *builder) compileScore(n *Node) typedRegister {
 	file := n.Args[0]
 	switch {
 	case file.Op != OpText:
@@ -141,23 +141,23 @@ func (b *builder) score(n *Node) value {
 	if len(args) > 0 && args[0].Op == OpText {
 		class, args = args[0].Name, args[1:]
 	}
-	var values []value
+	var values []typedRegister
 	if len(args) > 0 {
 		// The call may list only the inputs that earlier releases knew. No tree reads the trailing inputs that it
 		// omits.
-		if f := m.Former(); f != nil && len(args) < len(m.Inputs) && len(args) == len(f.Inputs) {
+		if f := m.LegacyInterpretation(); f != nil && len(args) < len(m.Inputs) && len(args) == len(f.Inputs) {
 			m = f
 		}
 		if len(args) != len(m.Inputs) {
-			fail(args[0].At, "name its columns in their order: "+inputsOf(m), "the model reads %d columns, not %d", len(m.Inputs), len(args))
+			fail(args[0].At, "name its columns in their order: "+formatInputNames(m), "the model reads %d columns, not %d", len(m.Inputs), len(args))
 		}
 		for _, a := range args {
 			values = append(values, b.compile(a))
 		}
 	} else {
-		values = b.joined(n, m)
+		values = b.findInputColumns(n, m)
 	}
-	if settled, err := m.Settle(func(i int, categories []string) trained.Fit { return b.files.fit(values[i], categories) }); err == nil {
+	if settled, err := m.AssignCategoryLists(func(i int, categories []string) trained.Fit { return b.files.checkCategorical(values[i], categories) }); err == nil {
 		m = settled
 	} else {
 		fail(n.At, b.files.remedy("train on unordered categories only", "name them with --categorical"), "%v", err)
@@ -169,12 +169,12 @@ func (b *builder) score(n *Node) value {
 			fail(n.At, "train with XGBoost 3.1 or later; if the column holds the codes 0, 1, 2 … themselves, "+b.files.remedy("name the columns after the file", "add --codes"),
 				"%s was a category in training, and the file does not store its values", v.n)
 		}
-		take[i] = b.input(in, v)
+		take[i] = b.inputConverter(in, v)
 		if b.files.joins != nil {
-			take[i] = b.files.describe(in, v, take[i])
+			take[i] = b.files.describeInput(in, v, take[i])
 		}
 	}
-	place := b.class(n, m, class)
+	place := b.scoreOutputIndex(n, m, class)
 	b.p.slow = true
 	spare := sync.Pool{New: func() any { v := make([]trained.Values, len(take)); return &v }}
 	return b.step(n, Double, func(to int) step {
@@ -193,12 +193,12 @@ func (b *builder) score(n *Node) value {
 					out[i] = math.NaN()
 				}
 			}
-			finish(out, null)
+			nullNonFinite(out, null)
 		}
 	})
 }
 
-func inputsOf(m *trained.Model) string {
+func formatInputNames(m *trained.Model) string {
 	var names []string
 	for i, in := range m.Inputs {
 		names = append(names, in.Name)
@@ -206,34 +206,34 @@ func inputsOf(m *trained.Model) string {
 			names[i] = fmt.Sprint("number ", i+1)
 		}
 	}
-	return listed(names)
+	return formatNameList(names)
 }
 
-// joined finds the columns for a model's inputs by name. If the file has no names, it uses all numeric columns of the
+// findInputColumns finds the columns for a model's inputs by name. If the file has no names, it uses all numeric columns of the
 // topic, provided that their number matches.
-func (b *builder) joined(n *Node, m *trained.Model) []value {
+func (b *builder) findInputColumns(n *Node, m *trained.Model) []typedRegister {
 	fields, numbers := []string(nil), []string(nil)
 	for _, f := range b.schema.Fields() {
 		if slices.Contains(b.files.except, f.Name) {
 			continue
 		}
 		fields = append(fields, f.Name)
-		if typ, ok := TypeOf(f.Type); ok && typ.number() {
+		if typ, ok := TypeOf(f.Type); ok && typ.isNumeric() {
 			numbers = append(numbers, f.Name)
 		}
 	}
 	named := func(in trained.Input) bool { return in.Name != "" }
-	madeUp := m.Numbered && slices.ContainsFunc(m.Inputs, func(in trained.Input) bool { return !b.has(in.Name) })
-	if madeUp || !slices.ContainsFunc(m.Inputs, named) || len(m.Inputs) == 1 && !b.has(m.Inputs[0].Name) {
+	madeUp := m.Numbered && slices.ContainsFunc(m.Inputs, func(in trained.Input) bool { return !b.hasColumn(in.Name) })
+	if madeUp || !slices.ContainsFunc(m.Inputs, named) || len(m.Inputs) == 1 && !b.hasColumn(m.Inputs[0].Name) {
 		if len(numbers) != len(m.Inputs) {
 			fail(n.At, b.files.remedy(fmt.Sprintf("name them in their order: SCORE(%s, %s, …)", n.Args[0], Quote(numbersOr(numbers))), "name them in their order with --columns"),
-				"the file names no columns, and reads %d numbers where the topic has %d: %s", len(m.Inputs), len(numbers), listed(numbers))
+				"the file names no columns, and reads %d numbers where the topic has %d: %s", len(m.Inputs), len(numbers), formatNameList(numbers))
 		}
 		return b.columns(n, numbers)
 	}
 	var names, missing []string
 	for _, in := range m.Inputs {
-		name := b.named(in.Name)
+		name := b.matchColumnName(in.Name)
 		if name == "" {
 			missing = append(missing, in.Name)
 		}
@@ -244,13 +244,13 @@ func (b *builder) joined(n *Node, m *trained.Model) []value {
 		if near := tidemill.Nearest(missing[0], fields); near != "" {
 			remedy = fmt.Sprintf("%s may be %s: %s", missing[0], near, remedy)
 		}
-		fail(n.At, remedy, "the model reads columns that the topic lacks: %s; the topic has %s", listed(missing), listed(fields))
+		fail(n.At, remedy, "the model reads columns that the topic lacks: %s; the topic has %s", formatNameList(missing), formatNameList(fields))
 	}
 	return b.columns(n, names)
 }
 
-// listed formats up to 50 names for a message.
-func listed(names []string) string {
+// formatNameList formats up to 50 names for a message.
+func formatNameList(names []string) string {
 	const most = 50
 	if len(names) > most {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
@@ -265,19 +265,19 @@ func numbersOr(names []string) string {
 	return names[0]
 }
 
-func (b *builder) columns(n *Node, names []string) []value {
-	out := make([]value, len(names))
+func (b *builder) columns(n *Node, names []string) []typedRegister {
+	out := make([]typedRegister, len(names))
 	for i, name := range names {
 		out[i] = b.column(&Node{Op: OpColumn, Name: name, At: n.At})
 	}
 	return out
 }
 
-func (b *builder) has(name string) bool { return b.named(name) != "" }
+func (b *builder) hasColumn(name string) bool { return b.matchColumnName(name) != "" }
 
-// named returns the topic's column that a library calls name, or "" if there is none. LightGBM writes spaces as
+// matchColumnName returns the topic's column that a library calls name, or "" if there is none. LightGBM writes spaces as
 // underscores, and the letter case may differ.
-func (b *builder) named(name string) string {
+func (b *builder) matchColumnName(name string) string {
 	if b.schema.HasField(name) {
 		return name
 	}
@@ -294,8 +294,8 @@ func (b *builder) named(name string) string {
 	return ""
 }
 
-// class returns the index of the model output that SCORE returns.
-func (b *builder) class(n *Node, m *trained.Model, class string) int {
+// scoreOutputIndex returns the index of the model output that SCORE returns.
+func (b *builder) scoreOutputIndex(n *Node, m *trained.Model, class string) int {
 	names := m.Classes
 	if len(names) == 0 { // the file has no class names, so use their numbers
 		for i := range max(m.Outputs, 2) {
@@ -305,7 +305,7 @@ func (b *builder) class(n *Node, m *trained.Model, class string) int {
 	if class != "" {
 		at := slices.Index(names, class)
 		if at < 0 || m.Predicts == trained.Number && at >= m.Outputs {
-			fail(n.Args[1].At, "it has "+listed(names), "the model has no class %s", QuoteText(clip(class)))
+			fail(n.Args[1].At, "it has "+formatNameList(names), "the model has no class %s", QuoteText(clip(class)))
 		}
 		return at
 	}
@@ -318,12 +318,12 @@ func (b *builder) class(n *Node, m *trained.Model, class string) int {
 	case m.Outputs == 1:
 		return 0
 	}
-	fail(n.At, fmt.Sprintf("choose one: SCORE(%s, %s)", n.Args[0], QuoteText(names[len(names)-1])), "the model has %d outputs: %s", m.Outputs, listed(names))
+	fail(n.At, fmt.Sprintf("choose one: SCORE(%s, %s)", n.Args[0], QuoteText(names[len(names)-1])), "the model has %d outputs: %s", m.Outputs, formatNameList(names))
 	return 0
 }
 
-// input returns a function that converts v, according to its type, for one input of a model.
-func (b *builder) input(in *trained.Input, v value) func(e *Evaluator, to *trained.Values) {
+// inputConverter returns a function that converts v, according to its type, for one input of a model.
+func (b *builder) inputConverter(in *trained.Input, v typedRegister) func(e *Evaluator, to *trained.Values) {
 	if len(in.Encoded) > 0 && !in.Text && v.typ == VarChar {
 		return encodedNumbers(in.Encoded, v)
 	}
@@ -344,7 +344,7 @@ func (b *builder) input(in *trained.Input, v value) func(e *Evaluator, to *train
 		}
 	}
 	if len(in.Categories) > 0 {
-		return codes(in.Categories, v, b.files.former)
+		return categoryEncoder(in.Categories, v, b.files.former)
 	}
 	switch v.typ {
 	case VarChar:

@@ -18,7 +18,7 @@ import (
 // held loads a model file from the testdata of internal/foreign, and registers it under its name.
 func held(t *testing.T, file string) *foreign.Model {
 	t.Helper()
-	m, err := foreign.Hold(file, func() ([]byte, error) { return os.ReadFile("../foreign/testdata/" + file) })
+	m, err := foreign.LoadCached(file, func() ([]byte, error) { return os.ReadFile("../foreign/testdata/" + file) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,11 +66,11 @@ func TestScoresOfTypes(t *testing.T) {
 		}
 		rows := rowsOf(t, fields, values)
 		for _, e := range []string{"SCORE('m')", "SCORE('m', amount, Age, score, country, plan)", "-SCORE('m', '0')"} {
-			c, err := expr.Of(scoring(e, "lightgbm_binary.txt"), rows.Schema())
+			c, err := expr.CompileSpec(scoring(e, "lightgbm_binary.txt"), rows.Schema())
 			if err != nil {
 				t.Fatal(e, err)
 			}
-			got, _, err := c.NewMaker().Made(rows)
+			got, _, err := c.NewMaker().EvalAll(rows)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -79,7 +79,7 @@ func TestScoresOfTypes(t *testing.T) {
 					t.Errorf("%s, plan %v, row %d: %v, want %v", e, plan, i, v, w)
 				}
 			}
-			if reads, _ := c.Reads("base"); len(reads) != 5 {
+			if reads, _ := c.SourceColumns("base"); len(reads) != 5 {
 				t.Errorf("it reads %v", reads)
 			}
 			got[0].Release()
@@ -96,13 +96,13 @@ func TestScoresAreComputedOnce(t *testing.T) {
 	defer a.Release()
 	b := rowsOf(t, fields, [][]string{{"90", "1"}, {"70", "20"}, {"-1", "0.5"}})
 	defer b.Release()
-	c, err := expr.Of(scoring("SCORE('m')", "xgboost_dart.json"), a.Schema())
+	c, err := expr.CompileSpec(scoring("SCORE('m')", "xgboost_dart.json"), a.Schema())
 	if err != nil {
 		t.Fatal(err)
 	}
 	first, second := c.NewMaker(), c.NewMaker()
-	column := func(m *expr.Maker, rows arrow.RecordBatch) *array.Float64 {
-		v, err := m.View(rows)
+	column := func(m *expr.ColumnEvaluator, rows arrow.RecordBatch) *array.Float64 {
+		v, err := m.WithComputedColumns(rows)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -144,17 +144,17 @@ func TestScoresThatDoNotFit(t *testing.T) {
 		{"SCORE('m')", "sklearn_pipeline.onnx", fields(number, number, number, text), []string{"has 3 outputs: no, perhaps, yes", "SCORE('m', 'yes')"}},
 		{"SCORE('m', 'never')", "sklearn_pipeline.onnx", fields(number, number, number, text), []string{"no class 'never'", "no, perhaps, yes"}},
 	} {
-		_, err := expr.Of(scoring(c.e, c.file), c.schema)
+		_, err := expr.CompileSpec(scoring(c.e, c.file), c.schema)
 		for _, says := range c.says {
 			if err == nil || !strings.Contains(err.Error(), says) {
 				t.Errorf("%s of %s: %v, want %q", c.e, c.file, err, says)
 			}
 		}
 	}
-	if _, err := expr.Of(scoring("SCORE('m', 'yes')", "sklearn_pipeline.onnx"), fields(number, number, number, text)); err != nil {
+	if _, err := expr.CompileSpec(scoring("SCORE('m', 'yes')", "sklearn_pipeline.onnx"), fields(number, number, number, text)); err != nil {
 		t.Error(err)
 	}
-	if _, err := expr.Of(scoring("SCORE('m')", "sklearn_forest.onnx"), fields(number, number, number)); err != nil {
+	if _, err := expr.CompileSpec(scoring("SCORE('m')", "sklearn_forest.onnx"), fields(number, number, number)); err != nil {
 		t.Error(err)
 	}
 }

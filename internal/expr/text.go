@@ -20,9 +20,9 @@ var textFunctions = map[string]func(string) string{
 
 func mapTexts(x, to int, f func(string) string) step {
 	return func(e *Evaluator) {
-		v, z, _ := unary(e, x, to, textsOf, textsOf)
+		v, z, _ := prepareUnary(e, x, to, textsOf, textsOf)
 		for i := range z {
-			if !e.reserve(len(v[i])) {
+			if !e.chargeTextBytes(len(v[i])) {
 				return
 			}
 			z[i] = f(v[i])
@@ -39,7 +39,7 @@ func joinTexts(parts []int, to int) step {
 			for _, p := range parts {
 				size += len(e.regs[p].texts[i])
 			}
-			if !e.reserve(size) {
+			if !e.chargeTextBytes(size) {
 				return
 			}
 			var b strings.Builder
@@ -68,7 +68,7 @@ func (e *Evaluator) nullWhereAny(args []int, to int) *vector {
 
 func length(x, to int) step {
 	return func(e *Evaluator) {
-		v, z, _ := unary(e, x, to, textsOf, intsOf)
+		v, z, _ := prepareUnary(e, x, to, textsOf, intsOf)
 		for i := range z {
 			z[i] = int64(utf8.RuneCountInString(v[i]))
 		}
@@ -77,10 +77,10 @@ func length(x, to int) step {
 
 func likeStep(x, y, to int) step {
 	return func(e *Evaluator) {
-		a, b, z, null := binary(e, x, y, to, textsOf, bitsOf)
+		a, b, z, null := prepareBinary(e, x, y, to, textsOf, bitsOf)
 		for i := range z {
 			matches, ok := like(a[i], b[i])
-			z[i] = bit(matches)
+			z[i] = boolToByte(matches)
 			if !ok && null[i] == 0 {
 				null[i] = isInvalid
 			}
@@ -149,7 +149,7 @@ func substringStep(args []int, to int) step {
 				count = e.regs[args[2]].ints[i]
 			}
 			s := e.regs[args[0]].texts[i]
-			if !e.reserve(len(s)) {
+			if !e.chargeTextBytes(len(s)) {
 				return
 			}
 			out[i] = substring(s, e.regs[args[1]].ints[i], count)
@@ -186,9 +186,9 @@ const (
 	day    = 86_400 * second
 )
 
-func epoch(x, to int) step {
+func epochSecondsStep(x, to int) step {
 	return func(e *Evaluator) {
-		v, z, _ := unary(e, x, to, intsOf, numsOf)
+		v, z, _ := prepareUnary(e, x, to, intsOf, numsOf)
 		for i := range z {
 			z[i] = float64(v[i]) / second
 		}
@@ -197,7 +197,7 @@ func epoch(x, to int) step {
 
 func extractStep(x, to int, part string) step {
 	return func(e *Evaluator) {
-		v, z, _ := unary(e, x, to, intsOf, intsOf)
+		v, z, _ := prepareUnary(e, x, to, intsOf, intsOf)
 		for i := range z {
 			z[i] = partOfTime(v[i], part)
 		}
@@ -243,29 +243,29 @@ func partOfTime(micros int64, part string) int64 {
 func castStep(x, to int, from, typ Type) step {
 	switch {
 	case from == BigInt && typ == Double:
-		return converted(x, to, intsOf, numsOf, func(v int64) (float64, bool) { return float64(v), true })
+		return conversionStep(x, to, intsOf, numsOf, func(v int64) (float64, bool) { return float64(v), true })
 	case from == BigInt && typ == Boolean:
-		return converted(x, to, intsOf, bitsOf, func(v int64) (uint8, bool) { return bit(v != 0), true })
+		return conversionStep(x, to, intsOf, bitsOf, func(v int64) (uint8, bool) { return boolToByte(v != 0), true })
 	case from == BigInt:
-		return converted(x, to, intsOf, textsOf, func(v int64) (string, bool) { return strconv.FormatInt(v, 10), true })
+		return conversionStep(x, to, intsOf, textsOf, func(v int64) (string, bool) { return strconv.FormatInt(v, 10), true })
 	case from == Double && typ == BigInt:
-		return converted(x, to, numsOf, intsOf, wholeOf)
+		return conversionStep(x, to, numsOf, intsOf, roundToInt)
 	case from == Double && typ == Boolean:
-		return converted(x, to, numsOf, bitsOf, func(v float64) (uint8, bool) { return bit(v != 0), true })
+		return conversionStep(x, to, numsOf, bitsOf, func(v float64) (uint8, bool) { return boolToByte(v != 0), true })
 	case from == Double:
-		return converted(x, to, numsOf, textsOf, func(v float64) (string, bool) { return textOf(v), true })
+		return conversionStep(x, to, numsOf, textsOf, func(v float64) (string, bool) { return formatNumber(v), true })
 	case from == Boolean && typ == BigInt:
-		return converted(x, to, bitsOf, intsOf, func(v uint8) (int64, bool) { return int64(v), true })
+		return conversionStep(x, to, bitsOf, intsOf, func(v uint8) (int64, bool) { return int64(v), true })
 	case from == Boolean && typ == Double:
-		return converted(x, to, bitsOf, numsOf, func(v uint8) (float64, bool) { return float64(v), true })
+		return conversionStep(x, to, bitsOf, numsOf, func(v uint8) (float64, bool) { return float64(v), true })
 	case from == Boolean:
-		return converted(x, to, bitsOf, textsOf, func(v uint8) (string, bool) { return strconv.FormatBool(v == 1), true })
+		return conversionStep(x, to, bitsOf, textsOf, func(v uint8) (string, bool) { return strconv.FormatBool(v == 1), true })
 	case from == Timestamp:
-		return converted(x, to, intsOf, textsOf, func(v int64) (string, bool) {
+		return conversionStep(x, to, intsOf, textsOf, func(v int64) (string, bool) {
 			return time.UnixMicro(v).UTC().Format("2006-01-02 15:04:05.999999"), true
 		})
 	case typ == BigInt:
-		return converted(x, to, textsOf, intsOf, func(s string) (int64, bool) {
+		return conversionStep(x, to, textsOf, intsOf, func(s string) (int64, bool) {
 			s = strings.TrimSpace(s)
 			if v, err := strconv.ParseInt(s, 10, 64); err == nil {
 				return v, true
@@ -277,9 +277,9 @@ func castStep(x, to int, from, typ Type) step {
 			return wholeAway(f)
 		})
 	case typ == Double:
-		return converted(x, to, textsOf, numsOf, func(s string) (float64, bool) { return parseNumber(strings.TrimSpace(s)) })
+		return conversionStep(x, to, textsOf, numsOf, func(s string) (float64, bool) { return parseNumber(strings.TrimSpace(s)) })
 	case typ == Boolean:
-		return converted(x, to, textsOf, bitsOf, func(s string) (uint8, bool) {
+		return conversionStep(x, to, textsOf, bitsOf, func(s string) (uint8, bool) {
 			switch strings.ToLower(strings.TrimSpace(s)) {
 			case "true", "t", "yes", "y", "1":
 				return 1, true
@@ -289,15 +289,15 @@ func castStep(x, to int, from, typ Type) step {
 			return 0, false
 		})
 	}
-	return converted(x, to, textsOf, intsOf, func(s string) (int64, bool) {
+	return conversionStep(x, to, textsOf, intsOf, func(s string) (int64, bool) {
 		t, err := tidemill.ParseTime(strings.TrimSpace(s))
 		return t.UnixMicro(), err == nil
 	})
 }
 
-func converted[X, Z any](x, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[]Z, f func(X) (Z, bool)) step {
+func conversionStep[X, Z any](x, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[]Z, f func(X) (Z, bool)) step {
 	return func(e *Evaluator) {
-		v, z, null := unary(e, x, to, ofX, ofZ)
+		v, z, null := prepareUnary(e, x, to, ofX, ofZ)
 		for i := range z {
 			var ok bool
 			if z[i], ok = f(v[i]); !ok && null[i] == 0 {
@@ -307,8 +307,8 @@ func converted[X, Z any](x, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[
 	}
 }
 
-// wholeOf rounds to the nearest integer, with halves to even. It reports false if the result does not fit an int64.
-func wholeOf(v float64) (int64, bool) {
+// roundToInt rounds to the nearest integer, with halves to even. It reports false if the result does not fit an int64.
+func roundToInt(v float64) (int64, bool) {
 	r := math.RoundToEven(v)
 	if !(r >= math.MinInt64 && r < math.MaxInt64) {
 		return 0, false
@@ -325,8 +325,8 @@ func parseNumber(s string) (float64, bool) {
 	return f, err == nil && f-f == 0
 }
 
-// textOf formats a number with the fewest digits that identify it, such as 1.0, 0.25 or 1e+16.
-func textOf(v float64) string { return formatFloat(v, 64) }
+// formatNumber formats a number with the fewest digits that identify it, such as 1.0, 0.25 or 1e+16.
+func formatNumber(v float64) string { return formatFloat(v, 64) }
 
 func formatFloat(v float64, bits int) string {
 	if a := math.Abs(v); a != 0 && (a < 1e-4 || a >= 1e16) {

@@ -19,12 +19,12 @@ func (t Type) String() string {
 	return [...]string{"NULL", "BIGINT", "DOUBLE", "BOOLEAN", "VARCHAR", "TIMESTAMP"}[t]
 }
 
-// words describes the type for messages, as in "x is a number".
-func (t Type) words() string {
+// describe describes the type for messages, as in "x is a number".
+func (t Type) describe() string {
 	return [...]string{"null", "a whole number", "a number", "true or false", "text", "a time"}[t]
 }
 
-func (t Type) number() bool { return t == BigInt || t == Double }
+func (t Type) isNumeric() bool { return t == BigInt || t == Double }
 
 // TypeOf returns the expression type for a column's Arrow type. ok is false for unsupported types, such as lists.
 func TypeOf(t arrow.DataType) (typ Type, ok bool) {

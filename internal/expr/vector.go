@@ -86,17 +86,17 @@ func (v *vector) textBytes(n int) (total int) {
 	return total
 }
 
-// unary prepares a step with one operand. It returns the values of the operand register x, and the values and null
+// prepareUnary prepares a step with one operand. It returns the values of the operand register x, and the values and null
 // flags of the destination register. The flags are copied from x.
-func unary[X, Z any](e *Evaluator, x, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[]Z) ([]X, []Z, []uint8) {
+func prepareUnary[X, Z any](e *Evaluator, x, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[]Z) ([]X, []Z, []uint8) {
 	v, z := &e.regs[x], &e.regs[to]
 	copy(resize(&z.null, e.n), v.null)
 	return *ofX(v), resize(ofZ(z), e.n), z.null
 }
 
-// binary prepares a step with two operands. It returns the values of the operand registers x and y, and the values and
+// prepareBinary prepares a step with two operands. It returns the values of the operand registers x and y, and the values and
 // null flags of the destination register. A result is null if either operand is null.
-func binary[X, Z any](e *Evaluator, x, y, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[]Z) ([]X, []X, []Z, []uint8) {
+func prepareBinary[X, Z any](e *Evaluator, x, y, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[]Z) ([]X, []X, []Z, []uint8) {
 	v, w, z := &e.regs[x], &e.regs[y], &e.regs[to]
 	null := resize(&z.null, e.n)
 	b := w.null[:len(null)]
@@ -106,8 +106,8 @@ func binary[X, Z any](e *Evaluator, x, y, to int, ofX func(*vector) *[]X, ofZ fu
 	return (*ofX(v))[:e.n], (*ofX(w))[:e.n], resize(ofZ(z), e.n), null
 }
 
-// finish replaces non-finite results with null.
-func finish(z []float64, null []uint8) {
+// nullNonFinite replaces non-finite results with null.
+func nullNonFinite(z []float64, null []uint8) {
 	fine := true
 	for _, v := range z {
 		fine = fine && v-v == 0
@@ -127,11 +127,11 @@ func finish(z []float64, null []uint8) {
 
 func mapNums(x, to int, f func(float64) float64) step {
 	return func(e *Evaluator) {
-		v, z, null := unary(e, x, to, numsOf, numsOf)
+		v, z, null := prepareUnary(e, x, to, numsOf, numsOf)
 		for i := range z {
 			z[i] = f(v[i])
 		}
-		finish(z, null)
+		nullNonFinite(z, null)
 	}
 }
 
@@ -141,7 +141,7 @@ var numberFunctions = map[string]func(float64) float64{
 
 func arithmetic(x, y, to int, op Op) step {
 	return func(e *Evaluator) {
-		a, b, z, null := binary(e, x, y, to, numsOf, numsOf)
+		a, b, z, null := prepareBinary(e, x, y, to, numsOf, numsOf)
 		switch op {
 		case "+":
 			for i := range z {
@@ -168,7 +168,7 @@ func arithmetic(x, y, to int, op Op) step {
 				z[i] = power(a[i], b[i])
 			}
 		}
-		finish(z, null)
+		nullNonFinite(z, null)
 	}
 }
 
@@ -227,7 +227,7 @@ func roundInts(x, to int, places int64) step {
 		by *= 10
 	}
 	return func(e *Evaluator) {
-		v, z, _ := unary(e, x, to, intsOf, intsOf)
+		v, z, _ := prepareUnary(e, x, to, intsOf, intsOf)
 		copy(z, v)
 		for i := range z {
 			half := by / 2
@@ -246,7 +246,7 @@ func roundInts(x, to int, places int64) step {
 
 func negInts(x, to int) step {
 	return func(e *Evaluator) {
-		v, z, null := unary(e, x, to, intsOf, intsOf)
+		v, z, null := prepareUnary(e, x, to, intsOf, intsOf)
 		for i := range z {
 			z[i] = -v[i]
 			if v[i] == math.MinInt64 && null[i] == 0 {
@@ -258,7 +258,7 @@ func negInts(x, to int) step {
 
 func absInts(x, to int) step {
 	return func(e *Evaluator) {
-		v, z, null := unary(e, x, to, intsOf, intsOf)
+		v, z, null := prepareUnary(e, x, to, intsOf, intsOf)
 		for i := range z {
 			z[i] = max(v[i], -v[i])
 			if v[i] == math.MinInt64 && null[i] == 0 {
@@ -271,7 +271,7 @@ func absInts(x, to int) step {
 // mapInts2 returns a step that applies f to two integer registers. f reports whether its result fits.
 func mapInts2(x, y, to int, f func(x, y int64) (int64, bool)) step {
 	return func(e *Evaluator) {
-		a, b, z, null := binary(e, x, y, to, intsOf, intsOf)
+		a, b, z, null := prepareBinary(e, x, y, to, intsOf, intsOf)
 		for i := range z {
 			var ok bool
 			if z[i], ok = f(a[i], b[i]); !ok && null[i] == 0 {
@@ -306,37 +306,37 @@ func modInts(x, y int64) (int64, bool) {
 // compareStep compares values of one type.
 func compareStep[T cmp.Ordered](x, y, to int, op string, of func(*vector) *[]T) step {
 	return func(e *Evaluator) {
-		a, b, z, _ := binary(e, x, y, to, of, bitsOf)
+		a, b, z, _ := prepareBinary(e, x, y, to, of, bitsOf)
 		switch op {
 		case "=":
 			for i := range z {
-				z[i] = bit(a[i] == b[i])
+				z[i] = boolToByte(a[i] == b[i])
 			}
 		case "<>":
 			for i := range z {
-				z[i] = bit(a[i] != b[i])
+				z[i] = boolToByte(a[i] != b[i])
 			}
 		case "<":
 			for i := range z {
-				z[i] = bit(a[i] < b[i])
+				z[i] = boolToByte(a[i] < b[i])
 			}
 		case "<=":
 			for i := range z {
-				z[i] = bit(a[i] <= b[i])
+				z[i] = boolToByte(a[i] <= b[i])
 			}
 		case ">":
 			for i := range z {
-				z[i] = bit(a[i] > b[i])
+				z[i] = boolToByte(a[i] > b[i])
 			}
 		case ">=":
 			for i := range z {
-				z[i] = bit(a[i] >= b[i])
+				z[i] = boolToByte(a[i] >= b[i])
 			}
 		}
 	}
 }
 
-func bit(b bool) uint8 {
+func boolToByte(b bool) uint8 {
 	if b {
 		return 1
 	}
@@ -345,7 +345,7 @@ func bit(b bool) uint8 {
 
 func not(x, to int) step {
 	return func(e *Evaluator) {
-		v, z, _ := unary(e, x, to, bitsOf, bitsOf)
+		v, z, _ := prepareUnary(e, x, to, bitsOf, bitsOf)
 		for i := range z {
 			z[i] = v[i] ^ 1
 		}
@@ -355,9 +355,9 @@ func not(x, to int) step {
 // logic returns a step for AND or OR, with SQL's three-valued logic. An operand that decides the result does so even if
 // the other is null. Otherwise a null operand gives null.
 func logic(x, y, to int, or bool) step {
-	decides := bit(or)
+	decides := boolToByte(or)
 	return func(e *Evaluator) {
-		a, b, z, null := binary(e, x, y, to, bitsOf, bitsOf)
+		a, b, z, null := prepareBinary(e, x, y, to, bitsOf, bitsOf)
 		nx, ny := e.regs[x].null, e.regs[y].null
 		for i := range z {
 			if nx[i] == 0 && a[i] == decides || ny[i] == 0 && b[i] == decides {
@@ -375,46 +375,46 @@ func isNullStep(x, to int, want bool) step {
 		clear(resize(&z.null, e.n))
 		out := resize(&z.bits, e.n)
 		for i, null := range e.regs[x].null[:e.n] {
-			out[i] = bit((null != 0) == want)
+			out[i] = boolToByte((null != 0) == want)
 		}
 	}
 }
 
-// among returns a step that tests whether each value is in set.
-func among[T comparable](x, to int, set map[T]bool, of func(*vector) *[]T) step {
+// inSetStep returns a step that tests whether each value is in set.
+func inSetStep[T comparable](x, to int, set map[T]bool, of func(*vector) *[]T) step {
 	return func(e *Evaluator) {
-		v, z, _ := unary(e, x, to, of, bitsOf)
+		v, z, _ := prepareUnary(e, x, to, of, bitsOf)
 		for i := range z {
-			z[i] = bit(set[v[i]])
+			z[i] = boolToByte(set[v[i]])
 		}
 	}
 }
 
-// choose returns a step that copies register a in the rows where register cond is true, and register b in all other
+// ifElseStep returns a step that copies register a in the rows where register cond is true, and register b in all other
 // rows.
-func choose(cond, a, b, to int, t Type) step {
-	return pick(a, b, to, t, func(e *Evaluator, i int) bool { return e.regs[cond].null[i] == 0 && e.regs[cond].bits[i] == 1 })
+func ifElseStep(cond, a, b, to int, t Type) step {
+	return selectStep(a, b, to, t, func(e *Evaluator, i int) bool { return e.regs[cond].null[i] == 0 && e.regs[cond].bits[i] == 1 })
 }
 
 // coalesce returns a step that copies register a in the rows where that register is not null, and register b in all
 // other rows.
 func coalesce(a, b, to int, t Type) step {
-	return pick(a, b, to, t, func(e *Evaluator, i int) bool { return e.regs[a].null[i] == 0 })
+	return selectStep(a, b, to, t, func(e *Evaluator, i int) bool { return e.regs[a].null[i] == 0 })
 }
 
-func pick(a, b, to int, t Type, first func(e *Evaluator, i int) bool) step {
+func selectStep(a, b, to int, t Type, first func(e *Evaluator, i int) bool) step {
 	switch t {
 	case Double:
-		return pickOf(a, b, to, first, numsOf)
+		return typedSelectStep(a, b, to, first, numsOf)
 	case Boolean:
-		return pickOf(a, b, to, first, bitsOf)
+		return typedSelectStep(a, b, to, first, bitsOf)
 	case VarChar:
-		return pickOf(a, b, to, first, textsOf)
+		return typedSelectStep(a, b, to, first, textsOf)
 	}
-	return pickOf(a, b, to, first, intsOf)
+	return typedSelectStep(a, b, to, first, intsOf)
 }
 
-func pickOf[T any](a, b, to int, first func(e *Evaluator, i int) bool, of func(*vector) *[]T) step {
+func typedSelectStep[T any](a, b, to int, first func(e *Evaluator, i int) bool, of func(*vector) *[]T) step {
 	return func(e *Evaluator) {
 		va, vb, z := &e.regs[a], &e.regs[b], &e.regs[to]
 		x, y, out, null := (*of(va))[:e.n], (*of(vb))[:e.n], resize(of(z), e.n), resize(&z.null, e.n)

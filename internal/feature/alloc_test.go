@@ -53,7 +53,7 @@ func step(t testing.TB, p *Plan, w *Workspace, in *engine.Inputs, rows arrow.Rec
 		err = p.Sparse(w, in, rows, worker)
 	}
 	if err == nil {
-		err = p.Numeric(w, in, rows, worker)
+		err = p.FillDense(w, in, rows, worker)
 	}
 	if err == nil {
 		err = p.Labels(in, rows)

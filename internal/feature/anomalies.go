@@ -51,7 +51,7 @@ func (c *checker) anomalies() {
 	}
 	for i, name := range by {
 		at := fmt.Sprintf("anomalies.by[%d]", i)
-		cl, ok := c.column(at, name)
+		cl, ok := c.columnClass(at, name)
 		switch {
 		case slices.Contains(by[:i], name):
 			c.add(at, "name it once", "column %q is in the key twice", name)

@@ -184,11 +184,11 @@ func (p *Plan) appendSamples(dst []byte, w *Workspace, rows arrow.RecordBatch, i
 		return dst, err
 	}
 	x := grow(&w.x, n)
-	if err := f.number.load(x, w, arr); err != nil {
+	if err := f.numberTransform.loadAndTransform(x, w, arr); err != nil {
 		return dst, columnError(p.columns[f.col].Name, err)
 	}
 	kept, weights := x[:0], w.kept[:0]
-	bitmap, off := nulls(arr)
+	bitmap, off := validityBitmap(arr)
 	for k, v := range x {
 		if bitmap != nil && !f.imputes && bitutil.BitIsNotSet(bitmap, off+k) {
 			continue

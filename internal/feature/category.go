@@ -6,9 +6,9 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/bitutil"
 )
 
-// category turns values into ids. A raw id identifies a value or null. A final id is the key in a table: the raw id
+// categoryEncoder turns values into ids. A raw id identifies a value or null. A final id is the key in a table: the raw id
 // after reduction to hash buckets, or after values outside the vocabulary have been merged.
-type category struct {
+type categoryEncoder struct {
 	seed    uint64
 	buckets uint64 // number of hash buckets; 0 means that ids keep all 64 bits
 	vocab   *idSet // vocabulary listed in the spec, or nil
@@ -22,18 +22,18 @@ type category struct {
 	empty    uint64 // id of the empty text if the field treats it as a missing value; otherwise 0
 }
 
-func newCategory(seed uint64) category {
-	return category{
+func newCategory(seed uint64) categoryEncoder {
+	return categoryEncoder{
 		seed:    seed,
 		learned: -1,
-		null:    special(seed, tagNull),
-		other:   special(seed, tagOther),
-		unknown: special(seed, tagUnknown),
+		null:    specialID(seed, tagNull),
+		other:   specialID(seed, tagOther),
+		unknown: specialID(seed, tagUnknown),
 	}
 }
 
-// direct reports whether raw ids are used as final ids without change.
-func (c *category) direct() bool { return c.buckets == 0 && c.vocab == nil && c.learned < 0 }
+// usesRawIDs reports whether raw ids are used as final ids without change.
+func (c *categoryEncoder) usesRawIDs() bool { return c.buckets == 0 && c.vocab == nil && c.learned < 0 }
 
 func hashSigned[T ~int8 | ~int16 | ~int32 | ~int64](dst []uint64, seed uint64, src []T) {
 	dst = dst[:len(src)]
@@ -56,8 +56,8 @@ func hashFloats[T ~float32 | ~float64](dst []uint64, seed uint64, src []T) {
 	}
 }
 
-// raw hashes the values arr[lo:lo+len(dst)] to ids in dst, without applying hash buckets or a vocabulary.
-func (c *category) raw(dst []uint64, w *Workspace, arr arrow.Array, lo int) error {
+// hashRawIDs hashes the values arr[lo:lo+len(dst)] to ids in dst, without applying hash buckets or a vocabulary.
+func (c *categoryEncoder) hashRawIDs(dst []uint64, w *Workspace, arr arrow.Array, lo int) error {
 	hi := lo + len(dst)
 	switch a := arr.(type) {
 	case *array.String:
@@ -65,14 +65,14 @@ func (c *category) raw(dst []uint64, w *Workspace, arr arrow.Array, lo int) erro
 		if len(dst) == 0 {
 			return nil
 		}
-		hashTexts(dst, c.seed, w.bytesOf(arr), a.ValueOffsets()[lo:hi+1])
+		hashTexts(dst, c.seed, w.textBuffer(arr), a.ValueOffsets()[lo:hi+1])
 		if c.composed {
-			c.compose(dst, w.bytesOf(arr), a.ValueOffsets()[lo:hi+1])
+			c.rehashNonNFC(dst, w.textBuffer(arr), a.ValueOffsets()[lo:hi+1])
 		}
-		c.blank(dst)
+		c.nullEmptyTexts(dst)
 	case *array.Dictionary:
 		err := c.rawDictionary(dst, w, a, lo)
-		c.blank(dst)
+		c.nullEmptyTexts(dst)
 		return err
 	case *array.Int64:
 		hashSigned(dst, c.seed, a.Int64Values()[lo:hi])
@@ -113,14 +113,14 @@ func (c *category) raw(dst []uint64, w *Workspace, arr arrow.Array, lo int) erro
 		}
 		hashSigned(dst, c.seed, ms[lo:hi])
 	default:
-		t, err := textsOf(arr)
+		t, err := newTextReader(arr)
 		if err != nil {
 			return err
 		}
 		for i := range dst {
-			dst[i] = c.text(t.at(lo + i))
+			dst[i] = c.textID(t.at(lo + i))
 		}
-		c.blank(dst)
+		c.nullEmptyTexts(dst)
 	}
 	fillNullsFrom(dst, arr, lo, c.null)
 	return nil
@@ -133,12 +133,12 @@ func (f *field) emptyIsMissing() {
 		return
 	}
 	if id := hashText(f.seed, nil); f.vocab == nil || f.vocab.get(id) < 0 {
-		f.category.empty = id
+		f.categoryEncoder.empty = id
 	}
 }
 
-// blank replaces the ids of empty texts with the null id, if the field treats them as missing.
-func (c *category) blank(ids []uint64) {
+// nullEmptyTexts replaces the ids of empty texts with the null id, if the field treats them as missing.
+func (c *categoryEncoder) nullEmptyTexts(ids []uint64) {
 	if c.empty == 0 {
 		return
 	}
@@ -151,7 +151,7 @@ func (c *category) blank(ids []uint64) {
 
 // rawDictionary implements raw for dictionary-encoded text. If the dictionary has no more entries than there are rows,
 // it is hashed once. Otherwise, as for a few rows of a large table, only the used entries are hashed.
-func (c *category) rawDictionary(dst []uint64, w *Workspace, a *array.Dictionary, lo int) error {
+func (c *categoryEncoder) rawDictionary(dst []uint64, w *Workspace, a *array.Dictionary, lo int) error {
 	d := a.Data().Dictionary()
 	t, err := textsOfData(d)
 	if err != nil {
@@ -161,12 +161,12 @@ func (c *category) rawDictionary(dst []uint64, w *Workspace, a *array.Dictionary
 	if bufs := d.Buffers(); d.NullN() != 0 && bufs[0] != nil {
 		valid = bufs[0].Bytes()
 	}
-	bitmap, off := nulls(a)
+	bitmap, off := validityBitmap(a)
 	var table []uint64
 	if t.n <= len(dst) {
 		table = grow(&w.dict, t.n)
 		for k := range table {
-			table[k] = c.text(t.at(k))
+			table[k] = c.textID(t.at(k))
 		}
 	}
 	for i := range dst {
@@ -177,25 +177,25 @@ func (c *category) rawDictionary(dst []uint64, w *Workspace, a *array.Dictionary
 		k := a.GetValueIndex(lo + i)
 		switch {
 		case k >= t.n:
-			return mismatch(a, "a dictionary whose indices are in range")
+			return typeMismatchError(a, "a dictionary whose indices are in range")
 		case valid != nil && bitutil.BitIsNotSet(valid, t.off+k):
 			dst[i] = c.null
 		case table != nil:
 			dst[i] = table[k]
 		default:
-			dst[i] = c.text(t.at(k))
+			dst[i] = c.textID(t.at(k))
 		}
 	}
 	return nil
 }
 
-// final converts hashed values to table keys in place, by applying the field's hash buckets or vocabulary.
-func (c *category) final(ids []uint64, st *State) {
+// toTableKeys converts hashed values to table keys in place, by applying the field's hash buckets or vocabulary.
+func (c *categoryEncoder) toTableKeys(ids []uint64, st *State) {
 	switch {
 	case c.buckets > 0:
 		for i, id := range ids {
 			if id != c.null {
-				ids[i] = reduce(c.seed, id, c.buckets)
+				ids[i] = hashBucketID(c.seed, id, c.buckets)
 			}
 		}
 	case c.vocab != nil:
@@ -218,8 +218,8 @@ func (c *category) final(ids []uint64, st *State) {
 	}
 }
 
-// bytesOf returns the whole data buffer of a text array, into which its offsets point.
-func (w *Workspace) bytesOf(arr arrow.Array) []byte {
+// textBuffer returns the whole data buffer of a text array, into which its offsets point.
+func (w *Workspace) textBuffer(arr arrow.Array) []byte {
 	if b := arr.Data().Buffers()[2]; b != nil {
 		return b.Bytes()
 	}

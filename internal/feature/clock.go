@@ -28,12 +28,12 @@ func NewClock(s *tidemill.Spec, schema *arrow.Schema) *Clock {
 	times := *s
 	times.Where = ""
 	times.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Expr == "" || m.Name != s.Time.Column })
-	if made := expr.Sound(&times, schema); made != nil {
+	if made := expr.CompileValid(&times, schema); made != nil {
 		c.computed = made
 		c.makers.New = func() any { return made.NewMaker() }
 	}
 	names := []string{s.Time.Column}
-	if of, made := c.computed.Reads(s.Time.Column); made {
+	if of, made := c.computed.SourceColumns(s.Time.Column); made {
 		names = of
 	}
 	for _, name := range names {
@@ -68,9 +68,9 @@ func (c *Clock) Times(dst []int64, rows arrow.RecordBatch) []int64 {
 	if c.computed == nil {
 		return timesOf(dst, rows.Column(rows.Schema().FieldIndices(c.column)[0]), c.zone)
 	}
-	m := c.makers.Get().(*expr.Maker)
+	m := c.makers.Get().(*expr.ColumnEvaluator)
 	defer c.makers.Put(m)
-	col, err := m.One(rows, c.column)
+	col, err := m.EvalColumn(rows, c.column)
 	if err != nil {
 		return dst[:0]
 	}
@@ -78,10 +78,10 @@ func (c *Clock) Times(dst []int64, rows arrow.RecordBatch) []int64 {
 	return timesOf(dst, col, c.zone)
 }
 
-// TimesOf returns how a job's inputs are converted for a column of its topic. The editions without edition.LocalTimes
+// TimeConversion returns how a job's inputs are converted for a column of its topic. The editions without edition.LocalTimes
 // read a time without an offset as UTC if the column holds instants.
-func TimesOf(s *tidemill.Spec, f arrow.Field) zone.Column {
-	c := zone.Column{Local: zone.Local(f)}
+func TimeConversion(s *tidemill.Spec, f arrow.Field) zone.Column {
+	c := zone.Column{Local: zone.IsLocal(f)}
 	if f.Type.ID() == arrow.TIMESTAMP && (c.Local || edition.LocalTimes.In(s.Rules)) {
 		c.Clock, _ = zone.New(s.Time.Zone) // submit has checked the zone
 	}

@@ -25,7 +25,7 @@ func TestEventTimes(t *testing.T) {
 	}{
 		"moments":                   {arrow.Field{Type: utc}, arrow.Timestamp(at.UnixMicro()), ""},
 		"without a zone":            {arrow.Field{Type: plain}, arrow.Timestamp(shown.UnixMicro()), ""},
-		"texts of files":            {zone.Without(arrow.Field{Type: utc}), arrow.Timestamp(shown.UnixMicro()), ""},
+		"texts of files":            {zone.MarkAsLocal(arrow.Field{Type: utc}), arrow.Timestamp(shown.UnixMicro()), ""},
 		"text":                      {arrow.Field{Type: arrow.BinaryTypes.String}, "2026-07-01 10:11:12.5", ""},
 		"text with an offset":       {arrow.Field{Type: arrow.BinaryTypes.String}, "2026-07-01T08:11:12.5Z", ""},
 		"seconds with a fraction":   {arrow.Field{Type: arrow.PrimitiveTypes.Float64}, float64(at.UnixMilli()) / 1000, ""},
@@ -75,7 +75,7 @@ func TestEventTimes(t *testing.T) {
 		}
 		for i, hour := range []int64{10, 4} {
 			f, ids := &p.fields[i], make([]uint64, 1)
-			f.category.parts(ids, []int64{at.UnixMilli()}, f.part, f.clock)
+			f.categoryEncoder.writeTimePartIDs(ids, []int64{at.UnixMilli()}, f.part, f.clock)
 			if ids[0] != hashNumber(f.seed, uint64(hour)) {
 				t.Errorf("%s: hour %d is another one", name, i)
 			}

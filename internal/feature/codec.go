@@ -105,7 +105,7 @@ func (s *State) AppendBinary(dst []byte) ([]byte, error) {
 // AppendPublic appends only what Sparse and Numeric need. Where the plan learns nothing it
 // appends nothing.
 func (s *State) AppendPublic(dst []byte) ([]byte, error) {
-	if !s.plan.Learns() {
+	if !s.plan.HasLearnedState() {
 		return dst, nil
 	}
 	return s.append(dst, formPublic), nil
@@ -203,7 +203,7 @@ func (p *Plan) ReadState(st *State, data []byte) error {
 	if st.plan.fingerprint != p.fingerprint {
 		return tidemill.Invalid("a transform state of another plan", "make one with this plan's NewState")
 	}
-	if len(data) == 0 && !p.Learns() {
+	if len(data) == 0 && !p.HasLearnedState() {
 		return nil
 	}
 	err := st.read(data)
@@ -224,7 +224,7 @@ func (s *State) read(data []byte) error {
 	}
 	s.partial = false
 	if s.plan.starts {
-		s.labels = r.labels(s.labels.counts)
+		s.labels = r.labelStats(s.labels.counts)
 	}
 	for i := range s.moments {
 		s.moments[i] = r.moments(s.plan.starts)
@@ -278,7 +278,7 @@ func (s *State) readQuantile(r *reader, form byte, i int) error {
 		for range n {
 			q.samples = append(q.samples, r.float())
 			if s.plan.weighs {
-				q.weights = append(q.weights, r.weight())
+				q.weights = append(q.weights, r.positiveFloat())
 			}
 		}
 	default:
@@ -346,7 +346,7 @@ func (s *State) readVocab(r *reader, form byte, i int) error {
 			id := r.u64()
 			var c float64
 			if s.plan.weighs {
-				c = r.weight()
+				c = r.positiveFloat()
 			} else {
 				c = float64(r.uint(rows))
 			}
@@ -374,8 +374,8 @@ func (v *vocabState) equal(raw []byte) bool {
 	return true
 }
 
-// sane reports whether rows that passed Check could have produced m. Merging sane moments always gives finite values.
-func (m *moments) sane() bool {
+// isPlausible reports whether rows that passed Check could have produced m. Merging sane moments always gives finite values.
+func (m *moments) isPlausible() bool {
 	if m.n == 0 {
 		return m.weight == 0 && m.mean == 0 && m.m2 == 0
 	}
@@ -451,8 +451,8 @@ func (r *reader) count(size, most int) int {
 	return n
 }
 
-// weight reads a number above 0.
-func (r *reader) weight() float64 {
+// positiveFloat reads a number above 0.
+func (r *reader) positiveFloat() float64 {
 	w := r.float()
 	if r.err == nil && w <= 0 {
 		r.err = corrupt("a weight of %v", w)
@@ -471,7 +471,7 @@ func (r *reader) moments(weighed bool) moments {
 		m.n, m.weight = float64(n), float64(n)
 	}
 	m.mean, m.m2 = math.Float64frombits(r.u64()), math.Float64frombits(r.u64())
-	if r.err == nil && !m.sane() {
+	if r.err == nil && !m.isPlausible() {
 		r.err = corrupt("impossible moments")
 	}
 	if r.err != nil {

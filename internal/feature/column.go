@@ -12,11 +12,11 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// class groups the column types that transforms treat alike.
-type class uint8
+// typeClass groups the column types that transforms treat alike.
+type typeClass uint8
 
 const (
-	classUnknown class = iota // the column's type is unknown, because no schema is available
+	classUnknown typeClass = iota // the column's type is unknown, because no schema is available
 	classInt
 	classFloat
 	classBool
@@ -27,14 +27,14 @@ const (
 	classOther
 )
 
-func (c class) number() bool { return c == classInt || c == classFloat }
+func (c typeClass) isNumeric() bool { return c == classInt || c == classFloat }
 
-func (c class) String() string {
+func (c typeClass) String() string {
 	return [...]string{"an unknown type", "a whole number", "a number", "true or false", "a time", "text", "a list", "a list of numbers", "of a type that is not supported"}[c]
 }
 
 // classOf returns the class of t.
-func classOf(t arrow.DataType) class {
+func classOf(t arrow.DataType) typeClass {
 	switch t.ID() {
 	case arrow.INT8, arrow.INT16, arrow.INT32, arrow.INT64, arrow.UINT8, arrow.UINT16, arrow.UINT32, arrow.UINT64:
 		return classInt
@@ -75,14 +75,14 @@ func isUTF8(t arrow.DataType) bool {
 	return false
 }
 
-// mismatch returns the error for a batch column whose type has a different class than the plan expects.
-func mismatch(arr arrow.Array, want string) error {
+// typeMismatchError returns the error for a batch column whose type has a different class than the plan expects.
+func typeMismatchError(arr arrow.Array, want string) error {
 	return tidemill.Invalid("a column of type %s where %s is needed", "send the stream's own column types", arr.DataType(), want)
 }
 
-// nulls returns the validity bitmap of arr and its bit offset, or nil when arr has no null.
+// validityBitmap returns the validity bitmap of arr and its bit offset, or nil when arr has no null.
 // It does not use arr.NullN, which caches its result: batches may be shared by goroutines.
-func nulls(arr arrow.Array) ([]byte, int) {
+func validityBitmap(arr arrow.Array) ([]byte, int) {
 	bitmap := arr.NullBitmapBytes()
 	if len(bitmap) == 0 {
 		return nil, 0
@@ -100,7 +100,7 @@ func fillNulls[T any](dst []T, arr arrow.Array, v T) { fillNullsFrom(dst, arr, 0
 
 // fillNullsFrom sets dst[i] to v wherever element lo+i of arr is null. It visits only the nulls.
 func fillNullsFrom[T any](dst []T, arr arrow.Array, lo int, v T) {
-	bitmap, first := nulls(arr)
+	bitmap, first := validityBitmap(arr)
 	if bitmap == nil {
 		return
 	}
@@ -125,8 +125,8 @@ func toFloats[T realNumber](dst []float64, src []T) {
 	}
 }
 
-// millis scales times to Unix milliseconds, rounding down and saturating.
-func millis[T ~int32 | ~int64](dst []int64, src []T, mul, div int64) {
+// scaleToMillis scales times to Unix milliseconds, rounding down and saturating.
+func scaleToMillis[T ~int32 | ~int64](dst []int64, src []T, mul, div int64) {
 	dst = dst[:len(src)]
 	for i, v := range src {
 		x := int64(v)
@@ -165,13 +165,13 @@ func loadMillis(dst []int64, arr arrow.Array) error {
 		case arrow.Nanosecond:
 			div = 1000_000
 		}
-		millis(dst, a.TimestampValues(), mul, div)
+		scaleToMillis(dst, a.TimestampValues(), mul, div)
 	case *array.Date32:
-		millis(dst, a.Date32Values(), dayMillis, 1)
+		scaleToMillis(dst, a.Date32Values(), dayMillis, 1)
 	case *array.Date64:
-		millis(dst, a.Date64Values(), 1, 1)
+		scaleToMillis(dst, a.Date64Values(), 1, 1)
 	default:
-		return mismatch(arr, "a time")
+		return typeMismatchError(arr, "a time")
 	}
 	return nil
 }
@@ -218,7 +218,7 @@ func loadNumbers(dst []float64, arr arrow.Array, scratch *[]int64) error {
 		}
 		toFloats(dst, ms)
 	default:
-		return mismatch(arr, "a number")
+		return typeMismatchError(arr, "a number")
 	}
 	return nil
 }
@@ -267,8 +267,8 @@ func grow[T any](s *[]T, n int) []T {
 	return *s
 }
 
-// texts reads text values in place, whatever their layout.
-type texts struct {
+// textReader reads text values in place, whatever their layout.
+type textReader struct {
 	n, off int
 	o32    []int32
 	o64    []int64
@@ -278,19 +278,19 @@ type texts struct {
 	bin    *array.BinaryView
 }
 
-// textsOf returns a reader for the text column arr, which must not be dictionary-encoded.
-func textsOf(arr arrow.Array) (texts, error) {
+// newTextReader returns a reader for the text column arr, which must not be dictionary-encoded.
+func newTextReader(arr arrow.Array) (textReader, error) {
 	switch a := arr.(type) {
 	case *array.StringView:
-		return texts{n: a.Len(), str: a}, nil
+		return textReader{n: a.Len(), str: a}, nil
 	case *array.BinaryView:
-		return texts{n: a.Len(), bin: a}, nil
+		return textReader{n: a.Len(), bin: a}, nil
 	}
 	return textsOfData(arr.Data())
 }
 
-func textsOfData(d arrow.ArrayData) (texts, error) {
-	t := texts{n: d.Len(), off: d.Offset()}
+func textsOfData(d arrow.ArrayData) (textReader, error) {
+	t := textReader{n: d.Len(), off: d.Offset()}
 	bufs := d.Buffers()
 	switch dt := d.DataType(); dt.ID() {
 	case arrow.STRING, arrow.BINARY:
@@ -319,7 +319,7 @@ func textsOfData(d arrow.ArrayData) (texts, error) {
 }
 
 // at returns value i without copying it. The result for a null row is unspecified.
-func (t *texts) at(i int) []byte {
+func (t *textReader) at(i int) []byte {
 	i += t.off
 	switch {
 	case t.o32 != nil:

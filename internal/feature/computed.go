@@ -14,12 +14,12 @@ import (
 // This file adds a job's computed columns to the columns of its topic. All model inputs are made through a Plan, so
 // training, evaluation and serving compute the same values.
 
-// Extend returns a topic's schema with the computed columns of s added. Columns with invalid expressions are omitted.
-func Extend(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
+// ExtendSchema returns a topic's schema with the computed columns of s added. Columns with invalid expressions are omitted.
+func ExtendSchema(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
 	if schema == nil {
 		return nil
 	}
-	return expr.Sound(s, schema).Schema(schema)
+	return expr.CompileValid(s, schema).Schema(schema)
 }
 
 // expressions records the problems in the job's expressions, and adds the computed columns to the checker's schema.
@@ -32,7 +32,7 @@ func (c *checker) expressions() {
 		}
 	}
 	if c.schema != nil {
-		c.computed = expr.Sound(c.s, c.schema)
+		c.computed = expr.CompileValid(c.s, c.schema)
 		c.schema = c.computed.Schema(c.schema)
 	}
 }
@@ -40,21 +40,21 @@ func (c *checker) expressions() {
 // readsLabel reports whether column is computed from the label column. It returns false if the label is itself a
 // computed column.
 func (c *checker) readsLabel(column string) bool {
-	reads, made := c.computed.Reads(column)
+	reads, made := c.computed.SourceColumns(column)
 	if !made {
 		return false
 	}
-	_, too := c.computed.Reads(c.s.Label.Column)
+	_, too := c.computed.SourceColumns(c.s.Label.Column)
 	return !too && slices.Contains(reads, c.s.Label.Column)
 }
 
-// excluded appends to bad the rows that do not satisfy the job's condition.
-func (w *Workspace) excluded(bad []BadRow, rows arrow.RecordBatch) []BadRow {
-	return ExcludedBy(w.maker, bad, rows)
+// appendExcludedRows appends to bad the rows that do not satisfy the job's condition.
+func (w *Workspace) appendExcludedRows(bad []BadRow, rows arrow.RecordBatch) []BadRow {
+	return AppendExcludedRows(w.maker, bad, rows)
 }
 
-// ExcludedBy appends to bad the rows that do not satisfy the condition of m.
-func ExcludedBy(m *expr.Maker, bad []BadRow, rows arrow.RecordBatch) []BadRow {
+// AppendExcludedRows appends to bad the rows that do not satisfy the condition of m.
+func AppendExcludedRows(m *expr.ColumnEvaluator, bad []BadRow, rows arrow.RecordBatch) []BadRow {
 	out, err := m.Excluded(rows)
 	if err != nil {
 		return bad // the error is ignored here, because Plan.Labels reports it
@@ -72,7 +72,7 @@ func Expressions(s *tidemill.Spec) map[string]string {
 		if m := &s.Columns[i]; m.Expr != "" && out[m.Name] == "" {
 			out[m.Name] = m.Expr
 			if n, err := expr.Parse(m.Expr, s.Stream.Topic); err == nil {
-				out[m.Name] = n.Meaning()
+				out[m.Name] = n.CanonicalForm()
 			}
 		}
 	}
@@ -81,7 +81,7 @@ func Expressions(s *tidemill.Spec) map[string]string {
 
 // sources returns the topic's columns from which the plan column c is derived.
 func (p *Plan) sources(c *planColumn) []Column {
-	names, made := p.computed.Reads(c.Name)
+	names, made := p.computed.SourceColumns(c.Name)
 	if !made {
 		return []Column{c.Column}
 	}
@@ -95,14 +95,14 @@ func (p *Plan) sources(c *planColumn) []Column {
 // Sources returns the topic's columns from which the named column is computed. For a column that is not computed, it
 // returns that column.
 func (p *Plan) Sources(name string) []string {
-	if names, made := p.computed.Reads(name); made {
+	if names, made := p.computed.SourceColumns(name); made {
 		return names
 	}
 	return []string{name}
 }
 
-// Reads returns the columns that training reads, directly or through the job's expressions. A name may occur twice.
-func (p *Plan) Reads() []string {
+// TrainingColumns returns the columns that training reads, directly or through the job's expressions. A name may occur twice.
+func (p *Plan) TrainingColumns() []string {
 	names := p.computed.Inputs()
 	for i := range p.columns {
 		names = append(names, p.Sources(p.columns[i].Name)...)
@@ -110,8 +110,8 @@ func (p *Plan) Reads() []string {
 	return names
 }
 
-// Computed returns the computed columns that a prediction reads, in the job's order.
-func (p *Plan) Computed() []Column {
+// ComputedColumns returns the computed columns that a prediction reads, in the job's order.
+func (p *Plan) ComputedColumns() []Column {
 	var out []Column
 	for _, name := range p.computed.Names() {
 		if at, ok := p.used[name]; ok && p.columns[at].feature {
@@ -123,13 +123,13 @@ func (p *Plan) Computed() []Column {
 
 // Compute evaluates the named computed column for rows. The caller releases the result.
 func (p *Plan) Compute(rows arrow.RecordBatch, name string) (arrow.Array, error) {
-	w := p.borrow()
+	w := p.borrowWorkspace()
 	defer p.pool.Put(w)
-	return w.maker.One(rows, name)
+	return w.maker.EvalColumn(rows, name)
 }
 
-// located joins problems into one error, prefixing each with its path in the spec.
-func located(problems []Problem) error {
+// joinProblems joins problems into one error, prefixing each with its path in the spec.
+func joinProblems(problems []Problem) error {
 	errs := make([]error, len(problems))
 	for i, p := range problems {
 		where := p.Path
@@ -144,18 +144,18 @@ func located(problems []Problem) error {
 // Rows evaluates a job's computed columns without a Plan. Feature inference uses it before a Plan can exist.
 type Rows struct {
 	computed *expr.Columns
-	maker    *expr.Maker
+	maker    *expr.ColumnEvaluator
 }
 
 // NewRows returns Rows for the columns of s that can be computed.
 func NewRows(s *tidemill.Spec, schema *arrow.Schema) *Rows {
-	made := expr.Sound(s, schema)
+	made := expr.CompileValid(s, schema)
 	return &Rows{made, made.NewMaker()}
 }
 
-// Of returns the rows that satisfy the job's condition, with the computed columns added. The caller releases the
+// FilterAndCompute returns the rows that satisfy the job's condition, with the computed columns added. The caller releases the
 // result, and still owns rows.
-func (r *Rows) Of(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+func (r *Rows) FilterAndCompute(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	out, err := r.maker.Excluded(rows)
 	if err != nil {
 		return nil, err
@@ -164,9 +164,9 @@ func (r *Rows) Of(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	for i, row := range out {
 		bad[i].Row = row
 	}
-	kept := Drop(rows, bad)
+	kept := DropRows(rows, bad)
 	defer kept.Release()
-	columns, _, err := r.maker.Made(kept)
+	columns, _, err := r.maker.EvalAll(kept)
 	if err != nil {
 		return nil, err
 	}
@@ -175,9 +175,9 @@ func (r *Rows) Of(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 
 // Excluded returns the rows that do not satisfy the job's condition, in ascending order. Check returns them too.
 func (p *Plan) Excluded(rows arrow.RecordBatch) []BadRow {
-	w := p.borrow()
+	w := p.borrowWorkspace()
 	defer p.pool.Put(w)
-	return w.excluded(nil, rows)
+	return w.appendExcludedRows(nil, rows)
 }
 
 // NotNumbers counts, per computed column, the values in rows that are missing because the result was not a number or
@@ -186,11 +186,11 @@ func (p *Plan) NotNumbers(rows arrow.RecordBatch) map[string]int {
 	if len(p.computed.Names()) == 0 {
 		return nil
 	}
-	w := p.borrow()
+	w := p.borrowWorkspace()
 	defer p.pool.Put(w)
-	kept := Drop(rows, w.excluded(nil, rows))
+	kept := DropRows(rows, w.appendExcludedRows(nil, rows))
 	defer kept.Release()
-	columns, none, err := w.maker.Made(kept)
+	columns, none, err := w.maker.EvalAll(kept)
 	if err != nil {
 		return nil // the error is ignored here, because training on these rows reports it
 	}

@@ -22,9 +22,9 @@ func (p *Plan) AppendDelta(dst []byte, w *Workspace, rows arrow.RecordBatch) ([]
 
 // AppendDeltaOf appends a batch's contribution to the learned state, as AppendDelta does, but reuses the labels and
 // weights that Plan.Labels has written to the given Inputs. rows may be nil if no transform learns (see
-// Plan.Transforms).
+// Plan.HasLearnedTransforms).
 func (p *Plan) AppendDeltaOf(dst []byte, w *Workspace, rows arrow.RecordBatch, in *engine.Inputs) ([]byte, error) {
-	if !p.Learns() {
+	if !p.HasLearnedState() {
 		return dst, nil
 	}
 	start := len(dst)
@@ -32,7 +32,7 @@ func (p *Plan) AppendDeltaOf(dst []byte, w *Workspace, rows arrow.RecordBatch, i
 	if p.starts {
 		dst = p.appendLabels(dst, w, in)
 	}
-	if !p.Transforms() {
+	if !p.HasLearnedTransforms() {
 		return dst, nil
 	}
 	rows, err := w.bind(p, rows)
@@ -66,24 +66,24 @@ func (p *Plan) AppendDeltaOf(dst []byte, w *Workspace, rows arrow.RecordBatch, i
 }
 
 // appendBatchMoments appends the moments of one numeric column.
-func (p *Plan) appendBatchMoments(dst []byte, w *Workspace, rows arrow.RecordBatch, d *number, n int) ([]byte, error) {
+func (p *Plan) appendBatchMoments(dst []byte, w *Workspace, rows arrow.RecordBatch, d *numberTransform, n int) ([]byte, error) {
 	arr, err := w.column(rows, d.col)
 	if err != nil {
 		return dst, err
 	}
 	x := grow(&w.x, n)
-	if err := d.load(x, w, arr); err != nil {
+	if err := d.loadAndTransform(x, w, arr); err != nil {
 		return dst, columnError(p.columns[d.col].Name, err)
 	}
-	bitmap, off := nulls(arr)
+	bitmap, off := validityBitmap(arr)
 	if d.imputes {
 		bitmap = nil
 	}
 	if p.starts && len(w.moments) > 0 {
-		w.moments[d.moments].bound(x)
+		w.moments[d.moments].clipOutliers(x)
 	}
 	m := momentsOf(x, w.weights, bitmap, off)
-	if !m.sane() {
+	if !m.isPlausible() {
 		return dst, tidemill.Invalid("column %q holds a value that is not finite or too large", "drop the rows that Check reports first", p.columns[d.col].Name)
 	}
 	return p.putMoments(dst, &m), nil
@@ -110,7 +110,7 @@ func (s *State) readDelta(delta []byte, apply bool) error {
 	r := reader{b: delta}
 	s.plan.readHeader(&r, formDelta)
 	if s.plan.starts {
-		l := r.labels(s.batch)
+		l := r.labelStats(s.batch)
 		if apply {
 			s.labels.merge(&l)
 		}
@@ -123,7 +123,7 @@ func (s *State) readDelta(delta []byte, apply bool) error {
 		if apply {
 			s.moments[i].merge(m)
 			if s.plan.starts {
-				s.moments[i].forget(momentRows)
+				s.moments[i].capRowCount(momentRows)
 			}
 		}
 	}
@@ -133,7 +133,7 @@ func (s *State) readDelta(delta []byte, apply bool) error {
 		for range n {
 			v, w := r.float(), 0.0
 			if s.plan.weighs {
-				w = r.weight()
+				w = r.positiveFloat()
 			}
 			if apply && !q.frozen {
 				if s.plan.weighs {
@@ -151,7 +151,7 @@ func (s *State) readDelta(delta []byte, apply bool) error {
 		for range n {
 			w := 1.0
 			if s.plan.weighs {
-				w = r.weight()
+				w = r.positiveFloat()
 			}
 			k := r.count(8, s.plan.perRow(i))
 			if r.err == nil && k == 0 {

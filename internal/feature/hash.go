@@ -33,11 +33,11 @@ func hashNumber(seed, c uint64) uint64 { return tidemill.Mix(seed + c*golden) }
 // hashText is the id of a text under seed.
 func hashText(seed uint64, b []byte) uint64 { return xxh3.HashSeed(b, seed) }
 
-// special returns the id of a special value, such as null, under seed. tag identifies the value.
-func special(seed, tag uint64) uint64 { return tidemill.Mix(tidemill.Mix(seed^tag) + tag) }
+// specialID returns the id of a special value, such as null, under seed. tag identifies the value.
+func specialID(seed, tag uint64) uint64 { return tidemill.Mix(tidemill.Mix(seed^tag) + tag) }
 
-// reduce maps the hash h evenly to one of n buckets, and returns that bucket's id under seed.
-func reduce(seed, h, n uint64) uint64 {
+// hashBucketID maps the hash h evenly to one of n buckets, and returns that bucket's id under seed.
+func hashBucketID(seed, h, n uint64) uint64 {
 	k, _ := bits.Mul64(h, n)
 	return hashNumber(seed, k)
 }

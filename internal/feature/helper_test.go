@@ -56,7 +56,7 @@ func inputs(t testing.TB, p *Plan, rows arrow.RecordBatch, st *State) *engine.In
 	if err := p.Sparse(w, in, rows, st); err != nil {
 		t.Fatal(err)
 	}
-	if err := p.Numeric(w, in, rows, st); err != nil {
+	if err := p.FillDense(w, in, rows, st); err != nil {
 		t.Fatal(err)
 	}
 	if in.N != int(rows.NumRows()) || len(in.Offsets) != in.N*in.Fields+1 || len(in.Dense) != in.N*in.Width || int(in.Offsets[len(in.Offsets)-1]) != len(in.IDs) {

@@ -17,14 +17,14 @@ import (
 // noColumn is the column of the label in a job without one. Every row then has the label 0.
 const noColumn = -1
 
-// label turns the label column into numbers. Values are compared by their raw ids under
+// labelEncoder turns the label column into numbers. Values are compared by their raw ids under
 // category.seed, so numbers compare by value and text by its bytes.
-type label struct {
+type labelEncoder struct {
 	col     int
 	kind    string
 	atLeast *float64
 	offset  float64
-	category
+	categoryEncoder
 	values *idSet    // maps the raw id of each listed value to the index of its numeric label
 	class  []float32 // numeric label of each listed value
 	rest   float32   // numeric label of all unlisted values; NaN if they are invalid
@@ -38,7 +38,7 @@ type label struct {
 
 // canonLabel returns the canonical number for a label or vocabulary value, as a column of the non-text class cl would
 // hold it.
-func canonLabel(v string, cl class) (uint64, bool) {
+func canonLabel(v string, cl typeClass) (uint64, bool) {
 	if cl == classBool {
 		b, err := strconv.ParseBool(v)
 		if err != nil {
@@ -80,8 +80,8 @@ func asStored(f float64, t arrow.DataType) float64 {
 	return f
 }
 
-func compileLabel(s *tidemill.LabelSpec, t arrow.DataType) label {
-	l := label{kind: s.Type, offset: s.Offset, category: newCategory(seedOf("label")), rest: float32(math.NaN()), skip: s.Missing == tidemill.MissingSkip}
+func compileLabel(s *tidemill.LabelSpec, t arrow.DataType) labelEncoder {
+	l := labelEncoder{kind: s.Type, offset: s.Offset, categoryEncoder: newCategory(seedOf("label")), rest: float32(math.NaN()), skip: s.Missing == tidemill.MissingSkip}
 	if s.AtLeast != nil {
 		least := asStored(*s.AtLeast, t)
 		l.atLeast = &least
@@ -128,10 +128,10 @@ func compileLabel(s *tidemill.LabelSpec, t arrow.DataType) label {
 }
 
 // numeric reports whether labels are computed from the column's numbers, as opposed to looked up in a list of values.
-func (l *label) numeric() bool { return l.kind == tidemill.Regression || l.atLeast != nil }
+func (l *labelEncoder) numeric() bool { return l.kind == tidemill.Regression || l.atLeast != nil }
 
 // read writes the labels in arr to dst. A row without a usable label gets NaN.
-func (l *label) read(dst []float32, w *Workspace, arr arrow.Array) error {
+func (l *labelEncoder) read(dst []float32, w *Workspace, arr arrow.Array) error {
 	nan := float32(math.NaN())
 	if l.numeric() {
 		x := grow(&w.x, len(dst))
@@ -154,7 +154,7 @@ func (l *label) read(dst []float32, w *Workspace, arr arrow.Array) error {
 		return nil
 	}
 	ids := grow(&w.elems, len(dst))
-	if err := l.raw(ids, w, arr, 0); err != nil {
+	if err := l.hashRawIDs(ids, w, arr, 0); err != nil {
 		return err
 	}
 	for i, id := range ids {
@@ -178,7 +178,7 @@ func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 	if p.timed {
 		in.Times = p.Times(in.Times, rows)
 	}
-	w := p.borrow()
+	w := p.borrowWorkspace()
 	defer p.pool.Put(w)
 	n := int(rows.NumRows())
 	if err := p.computed.Needs(rows.Schema()); err != nil {
@@ -189,7 +189,7 @@ func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 		in.Weights = in.Weights[:0]
 		return nil
 	}
-	rows, err := w.maker.View(rows)
+	rows, err := w.maker.WithComputedColumns(rows)
 	if err != nil {
 		return err
 	}
@@ -229,16 +229,16 @@ func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 	return nil
 }
 
-// none reports whether the label in row i of arr is missing, as opposed to invalid. A missing label is null, NaN, or a
+// isMissing reports whether the label in row i of arr is missing, as opposed to invalid. A missing label is null, NaN, or a
 // placeholder such as NA.
-func (l *label) none(arr arrow.Array, i int) bool {
-	bitmap, off := nulls(arr)
-	return !valid(bitmap, off, i) || tidemill.NoLabel(arr.ValueStr(i))
+func (l *labelEncoder) isMissing(arr arrow.Array, i int) bool {
+	bitmap, off := validityBitmap(arr)
+	return !isNotNull(bitmap, off, i) || tidemill.NoLabel(arr.ValueStr(i))
 }
 
 // newClass returns the label in row i of arr, and whether it can be added as a class. The caller passes the label's
 // hash, and has checked that it is not a known class.
-func (l *label) newClass(arr arrow.Array, i int, id uint64) (string, bool) {
+func (l *labelEncoder) newClass(arr arrow.Array, i int, id uint64) (string, bool) {
 	v := textAt(arr, i)
 	listed, ok := labelID(v, l.seed, l.typ)
 	return v, ok && listed == id && classes.CanName(v)
@@ -254,9 +254,9 @@ func textAt(arr arrow.Array, i int) string {
 	return arr.ValueStr(i)
 }
 
-// value formats row i of arr for an error message, shortening long values.
-func value(arr arrow.Array, i int) string {
-	if bitmap, off := nulls(arr); bitmap != nil && bitutil.BitIsNotSet(bitmap, off+i) {
+// formatValue formats row i of arr for an error message, shortening long values.
+func formatValue(arr arrow.Array, i int) string {
+	if bitmap, off := validityBitmap(arr); bitmap != nil && bitutil.BitIsNotSet(bitmap, off+i) {
 		return "null"
 	}
 	s := textAt(arr, i)

@@ -22,17 +22,17 @@ type fieldIDs struct {
 	offs []int32
 }
 
-// multi is a category with several values per row.
-type multi struct {
-	category
+// multiHotEncoder is a category with several values per row.
+type multiHotEncoder struct {
+	categoryEncoder
 	separator []byte
 	max       int
 	words     bool
 	repeats   bool // true if repeated values in a row are kept instead of deduplicated
 }
 
-// lists reads the ranges of a list column.
-type lists struct {
+// listReader reads the ranges of a list column.
+type listReader struct {
 	child arrow.Array
 	o32   []int32
 	o64   []int64
@@ -40,8 +40,8 @@ type lists struct {
 	off   int
 }
 
-func listsOf(arr arrow.Array) (lists, bool) {
-	l := lists{off: arr.Data().Offset()}
+func newListReader(arr arrow.Array) (listReader, bool) {
+	l := listReader{off: arr.Data().Offset()}
 	switch a := arr.(type) {
 	case *array.List:
 		l.child, l.o32 = a.ListValues(), a.Offsets()
@@ -56,7 +56,7 @@ func listsOf(arr arrow.Array) (lists, bool) {
 }
 
 // at returns the range of row i's elements in the list column's child array.
-func (l *lists) at(i int) (lo, hi int) {
+func (l *listReader) at(i int) (lo, hi int) {
 	i += l.off
 	switch {
 	case l.o32 != nil:
@@ -68,10 +68,10 @@ func (l *lists) at(i int) (lo, hi int) {
 }
 
 // allEqual reports whether the first n rows, at least two, hold the same list. It recognises text and 64-bit integers without nulls.
-func (l *lists) allEqual(n int) bool {
+func (l *listReader) allEqual(n int) bool {
 	first, second := l.at(0)
 	width := second - first
-	if bitmap, _ := nulls(l.child); n < 2 || width == 0 || bitmap != nil {
+	if bitmap, _ := validityBitmap(l.child); n < 2 || width == 0 || bitmap != nil {
 		return false
 	}
 	for i := 1; i < n; i++ {
@@ -85,7 +85,7 @@ func (l *lists) allEqual(n int) bool {
 		values := a.Int64Values()
 		return slices.Equal(values[second:end], values[first:end-width])
 	case *array.String:
-		t, err := textsOf(a)
+		t, err := newTextReader(a)
 		offsets := a.ValueOffsets()
 		size := offsets[second] - offsets[first]
 		for k := second; k <= end; k++ {
@@ -98,16 +98,16 @@ func (l *lists) allEqual(n int) bool {
 	return false
 }
 
-// raw fills out with each row's raw ids, at most m.max per row, in order of first occurrence. The ids of a row are
+// hashRawIDs fills out with each row's raw ids, at most m.max per row, in order of first occurrence. The ids of a row are
 // distinct unless m.repeats is set. A null row gets only the null id, and an empty row gets no ids.
-func (m *multi) raw(out *fieldIDs, w *Workspace, arr arrow.Array) error {
+func (m *multiHotEncoder) hashRawIDs(out *fieldIDs, w *Workspace, arr arrow.Array) error {
 	n := arr.Len()
 	out.ids, out.offs = out.ids[:0], append(out.offs[:0], 0)
 	if n == 0 {
 		return nil
 	}
-	bitmap, off := nulls(arr)
-	if l, ok := listsOf(arr); ok {
+	bitmap, off := validityBitmap(arr)
+	if l, ok := newListReader(arr); ok {
 		lo, _ := l.at(0)
 		_, hi := l.at(n - 1)
 		rows := n
@@ -118,7 +118,7 @@ func (m *multi) raw(out *fieldIDs, w *Workspace, arr arrow.Array) error {
 			rows = 1
 		}
 		elems := grow(&w.elems, hi-lo)
-		if err := m.category.raw(elems, w, l.child, lo); err != nil {
+		if err := m.categoryEncoder.hashRawIDs(elems, w, l.child, lo); err != nil {
 			return err
 		}
 		for i := range rows {
@@ -155,7 +155,7 @@ func (m *multi) raw(out *fieldIDs, w *Workspace, arr arrow.Array) error {
 			if bitmap != nil && bitutil.BitIsNotSet(bitmap, off+i) {
 				out.ids = append(out.ids, m.null)
 			} else if k := d.GetValueIndex(i); k >= t.n {
-				return mismatch(arr, "a dictionary whose indices are in range")
+				return typeMismatchError(arr, "a dictionary whose indices are in range")
 			} else if valid != nil && bitutil.BitIsNotSet(valid, t.off+k) {
 				out.ids = append(out.ids, m.null)
 			} else {
@@ -165,9 +165,9 @@ func (m *multi) raw(out *fieldIDs, w *Workspace, arr arrow.Array) error {
 		}
 		return nil
 	}
-	t, err := textsOf(arr)
+	t, err := newTextReader(arr)
 	if err != nil {
-		return mismatch(arr, "a list or text")
+		return typeMismatchError(arr, "a list or text")
 	}
 	for i := range n {
 		if bitmap != nil && bitutil.BitIsNotSet(bitmap, off+i) {
@@ -181,9 +181,9 @@ func (m *multi) raw(out *fieldIDs, w *Workspace, arr arrow.Array) error {
 }
 
 // split appends the raw ids of the non-empty parts of text.
-func (m *multi) split(ids []uint64, text []byte) []uint64 {
+func (m *multiHotEncoder) split(ids []uint64, text []byte) []uint64 {
 	if m.composed {
-		text = composed(text)
+		text = toNFC(text)
 	}
 	if m.words {
 		return m.appendWords(ids, text)
@@ -205,7 +205,7 @@ func (m *multi) split(ids []uint64, text []byte) []uint64 {
 
 // appendWords appends the raw ids of the words in text. A word is a run of letters, digits and underscores, converted
 // to lower case.
-func (m *multi) appendWords(ids []uint64, text []byte) []uint64 {
+func (m *multiHotEncoder) appendWords(ids []uint64, text []byte) []uint64 {
 	start := len(ids)
 	var short [64]byte
 	word := short[:0]
@@ -246,20 +246,20 @@ func Split(m *tidemill.MultiHot, text string) (parts []string, separator string)
 
 // add appends id to the row that begins at start, unless it is a repeat and m.repeats is false. Rows are short, so a
 // linear scan is cheapest.
-func (m *multi) add(ids []uint64, start int, id uint64) []uint64 {
+func (m *multiHotEncoder) add(ids []uint64, start int, id uint64) []uint64 {
 	if !m.repeats && slices.Contains(ids[start:], id) {
 		return ids
 	}
 	return append(ids, id)
 }
 
-// final converts hashed values to table keys, by applying the field's hash buckets or vocabulary. That can create
+// toTableKeys converts hashed values to table keys, by applying the field's hash buckets or vocabulary. That can create
 // duplicates within a row, which it removes unless m.repeats is set.
-func (m *multi) final(f *fieldIDs, st *State) {
-	if m.direct() {
+func (m *multiHotEncoder) toTableKeys(f *fieldIDs, st *State) {
+	if m.usesRawIDs() {
 		return
 	}
-	m.category.final(f.ids, st)
+	m.categoryEncoder.toTableKeys(f.ids, st)
 	out := f.ids[:0]
 	lo := f.offs[0]
 	for i := 1; i < len(f.offs); i++ {

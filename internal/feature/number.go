@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// number is the pipeline of a numeric feature: impute, apply the steps, standardize.
-type number struct {
+// numberTransform is the pipeline of a numeric feature: impute, apply the steps, standardize.
+type numberTransform struct {
 	col     int
 	imputes bool
 	impute  float64 // impute is the value that replaces a null. If the spec gives none, it is chosen so that a null ends up as 0.
@@ -21,8 +21,8 @@ type number struct {
 	element, length int // index within a vector, and the vector's length; both 0 for a plain number
 }
 
-func newNumber(f *tidemill.FeatureSpec, col int) number {
-	n := number{col: col, impute: f.Subtract, moments: -1, length: f.Length}
+func newNumber(f *tidemill.FeatureSpec, col int) numberTransform {
+	n := numberTransform{col: col, impute: f.Subtract, moments: -1, length: f.Length}
 	if f.Impute != nil {
 		n.imputes, n.impute = true, *f.Impute
 	}
@@ -34,8 +34,8 @@ func newNumber(f *tidemill.FeatureSpec, col int) number {
 	return n
 }
 
-// load writes the column's values to x and applies all steps to them.
-func (n *number) load(x []float64, w *Workspace, arr arrow.Array) error {
+// loadAndTransform writes the column's values to x and applies all steps to them.
+func (n *numberTransform) loadAndTransform(x []float64, w *Workspace, arr arrow.Array) error {
 	var err error
 	if n.length > 0 {
 		err = loadElement(x, arr, n.element, n.length)
@@ -61,11 +61,11 @@ func (n *number) load(x []float64, w *Workspace, arr arrow.Array) error {
 
 // standardize finishes the pipeline by replacing x with (x-mean)/deviation. A null becomes 0 unless a value was imputed
 // for it.
-func (n *number) standardize(x []float64, arr arrow.Array, st *State) {
+func (n *numberTransform) standardize(x []float64, arr arrow.Array, st *State) {
 	if n.moments < 0 {
 		return
 	}
-	mean, inv := st.moments[n.moments].scale()
+	mean, inv := st.moments[n.moments].meanAndInvStdDev()
 	for i, v := range x {
 		x[i] = (v - mean) * inv
 	}
@@ -79,9 +79,9 @@ func (n *number) standardize(x []float64, arr arrow.Array, st *State) {
 	}
 }
 
-// store writes the values x to column j of the row-major matrix dst, which has width columns. It clamps them to the
+// storeColumn writes the values x to column j of the row-major matrix dst, which has width columns. It clamps them to the
 // range of a float32.
-func store(dst []float32, x []float64, j, width int) {
+func storeColumn(dst []float32, x []float64, j, width int) {
 	for _, v := range x {
 		if v > math.MaxFloat32 {
 			v = math.MaxFloat32

@@ -32,14 +32,14 @@ type Plan struct {
 	computed *expr.Columns  // the job's computed columns; nil if it has none
 	columns  []planColumn   // columns that the plan reads, including computed columns
 	used     map[string]int // index into columns, keyed by column name
-	dense    []number
+	dense    []numberTransform
 	fields   []field
 
 	denseNames        []string // name of each dense number
 	standardizedNames []string // feature name of each standardized number
 
 	shape  engine.Shape
-	label  label
+	label  labelEncoder
 	weight int         // index of the weight column in columns, or -1
 	time   int         // index of the event-time column in columns, or -1
 	timed  bool        // true if the engine needs the examples' event times
@@ -48,7 +48,7 @@ type Plan struct {
 	dedup  bool        // true if the job skips duplicate rows
 
 	// The transforms that learn from rows, in feature order.
-	standardized []number // standardized numbers, indexed by number.moments
+	standardized []numberTransform // standardized numbers, indexed by number.moments
 	quantiles    []quantilePlan
 	vocabs       []vocabPlan
 	fingerprint  uint64
@@ -63,9 +63,9 @@ type Plan struct {
 // planColumn is a column that some part of the plan reads.
 type planColumn struct {
 	Column
-	hint    int   // the column's index in the schema that the plan was compiled against
-	class   class // class of the column's type
-	feature bool  // true if a feature reads the column, so that predictions need it
+	hint    int       // the column's index in the schema that the plan was compiled against
+	class   typeClass // class of the column's type
+	feature bool      // true if a feature reads the column, so that predictions need it
 	utf8    bool
 	text    bool
 	// bounded is set if the column's values must fit a float32, because a feature uses them without clip or log1p. A
@@ -79,18 +79,18 @@ type planColumn struct {
 // field is one sparse field.
 type field struct {
 	name string
-	role role
+	role inputKind
 	col  int    // index in Plan.columns; -1 for a cross or a constant
 	seed uint64 // hash seed; for a constant field, the id itself
 
-	number // pipeline that prepares the number of a bucketized field
-	edges  []float64
-	ids    []uint64
-	learn  int // index of the field's learned quantiles in the state; -1 if it has none
+	numberTransform // pipeline that prepares the number of a bucketized field
+	edges           []float64
+	ids             []uint64
+	learn           int // index of the field's learned quantiles in the state; -1 if it has none
 
-	multi // settings that turn values into ids; a field with one category per row uses only multi.category
-	part  string
-	clock *zone.Clock // time zone in which the part of a time, such as its hour, is extracted
+	multiHotEncoder // settings that turn values into ids; a field with one category per row uses only multi.category
+	part            string
+	clock           *zone.Clock // time zone in which the part of a time, such as its hour, is extracted
 
 	parts []int // for roleCross, the indices of the crossed fields in Plan.fields
 }
@@ -102,33 +102,33 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 		return nil, tidemill.Invalid("a plan needs the schema of topic %q", "", s.Stream.Topic)
 	}
 	if problems := Problems(s, schema); len(problems) > 0 {
-		return nil, located(problems)
+		return nil, joinProblems(problems)
 	}
-	p := &Plan{weight: -1, time: -1, blanks: s.Architecture.Kind == tidemill.Auto, topic: schema, computed: expr.Sound(s, schema)}
+	p := &Plan{weight: -1, time: -1, blanks: s.Architecture.Kind == tidemill.Auto, topic: schema, computed: expr.CompileValid(s, schema)}
 	p.clock, _ = zone.New(s.Time.Zone)
 	schema = p.computed.Schema(schema)
 	p.label.col = noColumn
 	if s.HasLabel() {
 		p.label = compileLabel(&s.Label, schema.Field(findColumn(schema, s.Label.Column, 0)).Type)
-		p.label.col = p.use(schema, s.Label.Column)
+		p.label.col = p.ensureColumn(schema, s.Label.Column)
 	}
 	if s.Weight != "" {
-		p.weight = p.use(schema, s.Weight)
+		p.weight = p.ensureColumn(schema, s.Weight)
 	}
 	if s.Time.Column != "" {
-		p.time = p.use(schema, s.Time.Column)
+		p.time = p.ensureColumn(schema, s.Time.Column)
 		p.from, _ = time.Parse(time.RFC3339, s.Stream.FromEventTime)
 		p.dedup = s.Dedup.Column != ""
 		p.timed = s.Label.Delay.Time > 0 && s.Architecture.Kind == tidemill.Auto || !s.HasLabel()
 	}
 	byName := make(map[string]int)
-	for _, f := range All(s) { // f is a copy, so that the spec is not modified
+	for _, f := range WithImpliedFeatures(s) { // f is a copy, so that the spec is not modified
 		f.Bucketize, f.Vocabulary, f.MultiHot = clone(f.Bucketize), clone(f.Vocabulary), clone(f.MultiHot)
 		Defaults(&f)
 		if v := f.Vocabulary; v != nil && edition.ComposedAccents.In(s.Rules) {
 			v.Values = slices.Clone(v.Values)
 			for k, w := range v.Values {
-				v.Values[k] = string(composed([]byte(w)))
+				v.Values[k] = string(toNFC([]byte(w)))
 			}
 		}
 		p.add(schema, &f, byName)
@@ -141,7 +141,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 			x.parts = append(x.parts, byName[part])
 		}
 	}
-	p.attend(s, byName)
+	p.addAttentionFields(s, byName)
 	p.shape.Fields, p.shape.Width, p.shape.Outputs = len(p.fields), len(p.dense), max(1, len(s.Label.Classes))
 	p.shape.DenseNames = slices.Clone(p.denseNames)
 	for i := range p.fields {
@@ -157,7 +157,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 			p.fields[i].emptyIsMissing()
 		}
 	}
-	p.starts = starts(s)
+	p.starts = startsFromLabelStats(s)
 	p.weighs = p.starts && p.weight >= 0
 	p.fingerprint = p.learnedFingerprint(s)
 	return p, nil
@@ -171,8 +171,8 @@ func clone[T any](p *T) *T {
 	return &v
 }
 
-// use returns the index of the named column in p.columns, adding it if need be.
-func (p *Plan) use(schema *arrow.Schema, name string) int {
+// ensureColumn returns the index of the named column in p.columns, adding it if need be.
+func (p *Plan) ensureColumn(schema *arrow.Schema, name string) int {
 	if i, ok := p.used[name]; ok {
 		return i
 	}
@@ -183,7 +183,7 @@ func (p *Plan) use(schema *arrow.Schema, name string) int {
 	hint := findColumn(schema, name, 0)
 	t := schema.Field(hint).Type
 	c := planColumn{Column: Column{Name: name, Type: t}, hint: hint, class: classOf(t), utf8: isUTF8(t)}
-	if c.local = zone.Local(schema.Field(hint)); c.local || c.class == classText {
+	if c.local = zone.IsLocal(schema.Field(hint)); c.local || c.class == classText {
 		c.clock = p.clock
 	}
 	p.columns = append(p.columns, c)
@@ -193,17 +193,17 @@ func (p *Plan) use(schema *arrow.Schema, name string) int {
 // add compiles one feature whose defaults are filled in.
 func (p *Plan) add(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[string]int) {
 	fd := field{name: f.Name, col: -1, learn: -1, seed: seedOf(cmp.Or(f.IDs, f.Name))}
-	fd.category.learned, fd.moments = -1, -1
+	fd.categoryEncoder.learned, fd.moments = -1, -1
 	if len(f.Cross) > 0 {
-		fd.role, fd.seed = roleCross, special(fd.seed, tagCross)
+		fd.role, fd.seed = roleCross, specialID(fd.seed, tagCross)
 		byName[f.Name] = len(p.fields)
 		p.fields = append(p.fields, fd)
 		return
 	}
-	fd.col = p.use(schema, f.Column)
+	fd.col = p.ensureColumn(schema, f.Column)
 	c := &p.columns[fd.col]
 	c.feature = true
-	fd.role = roleOf(f, c.class)
+	fd.role = inputKindOf(f, c.class)
 	switch fd.role {
 	case roleDense:
 		n, name := newNumber(f, fd.col), f.Name
@@ -216,18 +216,18 @@ func (p *Plan) add(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[str
 				name = fmt.Sprintf("%s[%d]", f.Name, n.element)
 			}
 			if f.Standardize != nil {
-				p.standardize(&n, f.Name)
+				p.assignMoments(&n, f.Name)
 			}
 			p.dense, p.denseNames = append(p.dense, n), append(p.denseNames, name)
 		}
 		return
 	case roleBucket:
 		// a bucketized field uses this only for the ids of nulls and of values whose buckets are not learned yet
-		fd.category = newCategory(fd.seed)
-		fd.number = newNumber(f, fd.col)
+		fd.categoryEncoder = newCategory(fd.seed)
+		fd.numberTransform = newNumber(f, fd.col)
 		if f.Standardize != nil {
-			p.standardize(&fd.number, f.Name)
-			c.bounded = c.bounded || !fd.number.bounded
+			p.assignMoments(&fd.numberTransform, f.Name)
+			c.bounded = c.bounded || !fd.numberTransform.bounded
 		}
 		if f.Bucketize.Quantiles > 0 {
 			fd.learn = len(p.quantiles)
@@ -238,7 +238,7 @@ func (p *Plan) add(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[str
 		}
 	default:
 		c.text = c.text || c.utf8
-		fd.category = newCategory(fd.seed)
+		fd.categoryEncoder = newCategory(fd.seed)
 		fd.part, fd.clock = f.Part, p.clock
 		if f.Zone != "" {
 			fd.clock, _ = zone.New(f.Zone)
@@ -250,7 +250,7 @@ func (p *Plan) add(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[str
 			fd.learned = len(p.vocabs)
 			p.vocabs = append(p.vocabs, vocabPlan{field: len(p.fields), rows: v.LearnRows, size: v.MaxSize})
 		} else if v != nil {
-			fd.vocab = vocabulary(v.Values, fd.seed, c.Type)
+			fd.vocab = vocabularyIDs(v.Values, fd.seed, c.Type)
 		}
 		if m := f.MultiHot; m != nil {
 			fd.separator, fd.max, fd.words = []byte(m.Separator), m.Max, m.Words
@@ -260,8 +260,8 @@ func (p *Plan) add(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[str
 	p.fields = append(p.fields, fd)
 }
 
-// standardize assigns n its own running moments.
-func (p *Plan) standardize(n *number, name string) {
+// assignMoments assigns n its own running moments.
+func (p *Plan) assignMoments(n *numberTransform, name string) {
 	n.moments = len(p.standardized)
 	p.standardized, p.standardizedNames = append(p.standardized, *n), append(p.standardizedNames, name)
 }
@@ -318,8 +318,8 @@ func (p *Plan) learnedFingerprint(s *tidemill.Spec) uint64 {
 	return h.Sum64()
 }
 
-// borrow returns a workspace from the plan's pool; the caller puts it back.
-func (p *Plan) borrow() *Workspace {
+// borrowWorkspace returns a workspace from the plan's pool; the caller puts it back.
+func (p *Plan) borrowWorkspace() *Workspace {
 	if w, ok := p.pool.Get().(*Workspace); ok {
 		return w
 	}
@@ -347,9 +347,9 @@ func (p *Plan) Columns() []Column {
 	return cols
 }
 
-// Only returns rows reduced to the columns that a prediction needs, plus the columns in others. A topic may have many
+// KeepNeededColumns returns rows reduced to the columns that a prediction needs, plus the columns in others. A topic may have many
 // more, including long texts. The caller releases the result.
-func (p *Plan) Only(rows arrow.RecordBatch, others []arrow.Field) arrow.RecordBatch {
+func (p *Plan) KeepNeededColumns(rows arrow.RecordBatch, others []arrow.Field) arrow.RecordBatch {
 	needed := p.Columns()
 	var fields []arrow.Field
 	var columns []arrow.Array
@@ -362,11 +362,13 @@ func (p *Plan) Only(rows arrow.RecordBatch, others []arrow.Field) arrow.RecordBa
 	return array.NewRecordBatch(arrow.NewSchema(fields, &meta), columns, rows.NumRows())
 }
 
-// Learns reports whether the plan learns state from rows, either for its transforms or as label statistics.
-func (p *Plan) Learns() bool { return p.starts || p.Transforms() }
+// HasLearnedState reports whether the plan learns state from rows, either for its transforms or as label statistics.
+func (p *Plan) HasLearnedState() bool { return p.starts || p.HasLearnedTransforms() }
 
-// Transforms reports whether any transform learns from the rows it sees.
-func (p *Plan) Transforms() bool { return len(p.standardized)+len(p.quantiles)+len(p.vocabs) > 0 }
+// HasLearnedTransforms reports whether any transform learns from the rows it sees.
+func (p *Plan) HasLearnedTransforms() bool {
+	return len(p.standardized)+len(p.quantiles)+len(p.vocabs) > 0
+}
 
 // SparseFrozen reports whether ids no longer depend on state that can still change, so that
 // Sparse may run ahead of the state. st may be nil where nothing is learned.
@@ -420,8 +422,8 @@ func findColumn(schema *arrow.Schema, name string, hint int) int {
 	return -1
 }
 
-// missing is the error for a batch without a column that the plan needs.
-func (p *Plan) missing(col int) error {
+// missingColumnError is the error for a batch without a column that the plan needs.
+func (p *Plan) missingColumnError(col int) error {
 	return tidemill.Invalid("column %q is missing", "send every column that the model needs", p.columns[col].Name)
 }
 
@@ -429,7 +431,7 @@ func (p *Plan) missing(col int) error {
 func (p *Plan) column(rows arrow.RecordBatch, col int) (arrow.Array, error) {
 	i := findColumn(rows.Schema(), p.columns[col].Name, p.columns[col].hint)
 	if i < 0 {
-		return nil, p.missing(col)
+		return nil, p.missingColumnError(col)
 	}
 	return rows.Column(i), nil
 }

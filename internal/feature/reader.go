@@ -15,7 +15,7 @@ type Reader struct{ w Workspace }
 // its own id. dst must be as long as the column.
 func (r *Reader) Keys(dst []uint64, seed uint64, arr arrow.Array) error {
 	c := newCategory(seed)
-	return c.raw(dst, &r.w, arr, 0)
+	return c.hashRawIDs(dst, &r.w, arr, 0)
 }
 
 // Numbers writes the values of a column of numbers or booleans; null rows hold garbage.
@@ -23,20 +23,20 @@ func (r *Reader) Numbers(dst []float64, arr arrow.Array) error {
 	return loadNumbers(dst, arr, &r.w.millis)
 }
 
-// Wholes writes the values of an integer column, and reports false for any other column. Null rows hold garbage.
-func (r *Reader) Wholes(dst []int64, arr arrow.Array) bool {
+// ReadIntegers writes the values of an integer column, and reports false for any other column. Null rows hold garbage.
+func (r *Reader) ReadIntegers(dst []int64, arr arrow.Array) bool {
 	return classOf(arr.DataType()) == classInt && loadInts(dst, arr)
 }
 
-// Texts writes the values of a text column to dst, and marks its null rows in null. The values share the column's
+// ReadTexts writes the values of a text column to dst, and marks its null rows in null. The values share the column's
 // memory.
-func Texts(dst [][]byte, null []bool, arr arrow.Array) error {
+func ReadTexts(dst [][]byte, null []bool, arr arrow.Array) error {
 	values, index := arr, func(i int) int { return i }
 	if d, ok := arr.(*array.Dictionary); ok {
 		values, index = array.MakeFromData(d.Data().Dictionary()), d.GetValueIndex
 		defer values.Release()
 	}
-	t, err := textsOf(values)
+	t, err := newTextReader(values)
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func Texts(dst [][]byte, null []bool, arr arrow.Array) error {
 			continue
 		}
 		if k := index(i); k < 0 || k >= t.n {
-			return mismatch(arr, "a dictionary whose indices are in range")
+			return typeMismatchError(arr, "a dictionary whose indices are in range")
 		} else if values.IsValid(k) {
 			dst[i], null[i] = t.at(k), false
 		}
@@ -54,8 +54,8 @@ func Texts(dst [][]byte, null []bool, arr arrow.Array) error {
 	return nil
 }
 
-// Text reports whether values of a type are text or bytes.
-func Text(t arrow.DataType) bool { return classOf(t) == classText }
+// IsText reports whether values of a type are text or bytes.
+func IsText(t arrow.DataType) bool { return classOf(t) == classText }
 
 // UTF8 reports whether values of a type are UTF-8 text, as opposed to arbitrary bytes.
 func UTF8(t arrow.DataType) bool { return isUTF8(t) }
@@ -64,9 +64,9 @@ func UTF8(t arrow.DataType) bool { return isUTF8(t) }
 // a zone are taken as UTC.
 func ColumnTimes(dst []int64, arr arrow.Array) []int64 { return timesOf(dst, arr, nil) }
 
-// TimesIn returns the times in the named column of rows, as ColumnTimes does. If the column holds local times, they are
+// NamedColumnTimes returns the times in the named column of rows, as ColumnTimes does. If the column holds local times, they are
 // in the zone of clock.
-func TimesIn(rows arrow.RecordBatch, column string, clock *zone.Clock) []int64 {
+func NamedColumnTimes(rows arrow.RecordBatch, column string, clock *zone.Clock) []int64 {
 	at := rows.Schema().FieldIndices(column)[0]
 	if !holdsLocalTimes(rows.Schema().Field(at)) {
 		clock = nil
@@ -75,28 +75,28 @@ func TimesIn(rows arrow.RecordBatch, column string, clock *zone.Clock) []int64 {
 }
 
 // holdsLocalTimes reports whether the times in a column may lack a zone.
-func holdsLocalTimes(f arrow.Field) bool { return classOf(f.Type) == classText || zone.Local(f) }
+func holdsLocalTimes(f arrow.Field) bool { return classOf(f.Type) == classText || zone.IsLocal(f) }
 
 // FillNulls overwrites with v each element of dst whose row is null in arr.
 func FillNulls[T any](dst []T, arr arrow.Array, v T) { fillNulls(dst, arr, v) }
 
-// Holds describes a type for messages, as in "column x is text".
-func Holds(t arrow.DataType) string { return classOf(t).String() }
+// DescribeType describes a type for messages, as in "column x is text".
+func DescribeType(t arrow.DataType) string { return classOf(t).String() }
 
 // Keyed reports whether values of a type can be a key.
 func Keyed(t arrow.DataType) bool {
 	c := classOf(t)
-	return c.number() || c == classBool || c == classTime || c == classText
+	return c.isNumeric() || c == classBool || c == classTime || c == classText
 }
 
-// Summed reports whether values of a type can be summed.
-func Summed(t arrow.DataType) bool {
+// IsSummable reports whether values of a type can be summed.
+func IsSummable(t arrow.DataType) bool {
 	c := classOf(t)
-	return c.number() || c == classBool
+	return c.isNumeric() || c == classBool
 }
 
-// Whole reports whether a type holds integers or booleans, so that its sums are integers.
-func Whole(t arrow.DataType) bool {
+// IsIntegral reports whether a type holds integers or booleans, so that its sums are integers.
+func IsIntegral(t arrow.DataType) bool {
 	c := classOf(t)
 	return c == classInt || c == classBool
 }

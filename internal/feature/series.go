@@ -7,14 +7,14 @@ import (
 	"github.com/tidemill/tidemill/internal/series"
 )
 
-// All returns the job's features, followed by those that its series imply: one number for each simple forecast, and one
+// WithImpliedFeatures returns the job's features, followed by those that its series imply: one number for each simple forecast, and one
 // that the engine replaces with their blend. They are the last dense numbers. In a job without a label, the columns of
 // its key follow instead, as the last fields.
-func All(s *tidemill.Spec) []tidemill.FeatureSpec {
+func WithImpliedFeatures(s *tidemill.Spec) []tidemill.FeatureSpec {
 	if !s.HasLabel() {
 		return append(slices.Clip(s.Features), keyFeatures(s)...)
 	}
-	all, names := slices.Clip(s.Features), series.Of(s).Names()
+	all, names := slices.Clip(s.Features), series.LayoutOf(s).ColumnNames()
 	if names == nil {
 		return all
 	}

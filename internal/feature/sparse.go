@@ -15,7 +15,7 @@ import (
 // largest batch seen and keeps no reference to a batch's rows.
 type Workspace struct {
 	plan   *Plan
-	maker  *expr.Maker
+	maker  *expr.ColumnEvaluator
 	schema *arrow.Schema // batch schema for which index was computed
 	index  []int         // index in the batch of each plan column, or -1
 
@@ -57,7 +57,7 @@ func (w *Workspace) bind(p *Plan, rows arrow.RecordBatch) (arrow.RecordBatch, er
 	if w.plan != p {
 		return nil, tidemill.Invalid("a workspace of another plan", "make one with this plan's NewWorkspace")
 	}
-	rows, err := w.maker.View(rows)
+	rows, err := w.maker.WithComputedColumns(rows)
 	if err != nil {
 		return nil, err
 	}
@@ -80,14 +80,14 @@ func (w *Workspace) bind(p *Plan, rows arrow.RecordBatch) (arrow.RecordBatch, er
 func (w *Workspace) column(rows arrow.RecordBatch, col int) (arrow.Array, error) {
 	i := w.index[col]
 	if i < 0 {
-		return nil, w.plan.missing(col)
+		return nil, w.plan.missingColumnError(col)
 	}
 	return rows.Column(i), nil
 }
 
-// use records which transforms are frozen in st. st may be nil if no transform learns.
-func (w *Workspace) use(p *Plan, st *State) error {
-	if !p.Transforms() {
+// noteFrozenTransforms records which transforms are frozen in st. st may be nil if no transform learns.
+func (w *Workspace) noteFrozenTransforms(p *Plan, st *State) error {
+	if !p.HasLearnedTransforms() {
 		return nil
 	}
 	if st == nil || st.plan.fingerprint != p.fingerprint {
@@ -113,7 +113,7 @@ func (p *Plan) Sparse(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, s
 	if err != nil {
 		return err
 	}
-	if err := w.use(p, st); err != nil {
+	if err := w.noteFrozenTransforms(p, st); err != nil {
 		return err
 	}
 	n := int(rows.NumRows())
@@ -136,19 +136,19 @@ func (p *Plan) Sparse(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, s
 		}
 		switch f.role {
 		case roleBucket:
-			err = f.buckets64(out, w, arr, st)
+			err = f.writeBucketIDs(out, w, arr, st)
 		case roleCategory:
 			ids := grow(&out.ids, n)
 			if f.part != "" {
 				w.millis = timesOf(w.millis, arr, p.columns[f.col].clock)
-				f.category.parts(ids, w.millis, f.part, f.clock.Again())
-			} else if err = f.category.raw(ids, w, arr, 0); err == nil {
-				f.category.final(ids, st)
+				f.categoryEncoder.writeTimePartIDs(ids, w.millis, f.part, f.clock.Again())
+			} else if err = f.categoryEncoder.hashRawIDs(ids, w, arr, 0); err == nil {
+				f.categoryEncoder.toTableKeys(ids, st)
 			}
 		case roleMulti:
 			single = false
-			if err = f.multi.raw(out, w, arr); err == nil {
-				f.multi.final(out, st)
+			if err = f.multiHotEncoder.hashRawIDs(out, w, arr); err == nil {
+				f.multiHotEncoder.toTableKeys(out, st)
 			}
 		}
 		if err != nil {
@@ -164,11 +164,11 @@ func (p *Plan) Sparse(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, s
 	if single {
 		return w.interleave(in)
 	}
-	return w.compress(in)
+	return w.packIDsWithOffsets(in)
 }
 
-// buckets64 writes the bucket ids of a numeric column.
-func (f *field) buckets64(out *fieldIDs, w *Workspace, arr arrow.Array, st *State) error {
+// writeBucketIDs writes the bucket ids of a numeric column.
+func (f *field) writeBucketIDs(out *fieldIDs, w *Workspace, arr arrow.Array, st *State) error {
 	ids := grow(&out.ids, arr.Len())
 	edges, table := f.edges, f.ids
 	if f.learn >= 0 {
@@ -185,10 +185,10 @@ func (f *field) buckets64(out *fieldIDs, w *Workspace, arr arrow.Array, st *Stat
 		}
 	}
 	x := grow(&w.x, len(ids))
-	if err := f.number.load(x, w, arr); err != nil {
+	if err := f.numberTransform.loadAndTransform(x, w, arr); err != nil {
 		return err
 	}
-	f.number.standardize(x, arr, st)
+	f.numberTransform.standardize(x, arr, st)
 	bucketize(ids, x, edges, table, f.null)
 	if !f.imputes {
 		fillNulls(ids, arr, f.null)
@@ -215,12 +215,12 @@ func (w *Workspace) interleave(in *engine.Inputs) error {
 			scatter(ids[lo*in.Fields+f:], w.fields[f].ids[lo:hi], in.Fields)
 		}
 	}
-	count(grow(&in.Offsets, total+1))
+	fillSequence(grow(&in.Offsets, total+1))
 	return nil
 }
 
-// count fills dst with 0, 1, 2 and so on.
-func count(dst []int32) {
+// fillSequence fills dst with 0, 1, 2 and so on.
+func fillSequence(dst []int32) {
 	i := int32(0)
 	for ; len(dst) >= 4; dst, i = dst[4:], i+4 {
 		dst[0], dst[1], dst[2], dst[3] = i, i+1, i+2, i+3
@@ -237,9 +237,9 @@ func scatter(dst, src []uint64, stride int) {
 	}
 }
 
-// compress copies the ids of all sparse fields to in.IDs, row by row, and records their ranges in in.Offsets. A field
+// packIDsWithOffsets copies the ids of all sparse fields to in.IDs, row by row, and records their ranges in in.Offsets. A field
 // may have any number of ids per row.
-func (w *Workspace) compress(in *engine.Inputs) error {
+func (w *Workspace) packIDsWithOffsets(in *engine.Inputs) error {
 	total := 0
 	for f := range w.fields {
 		total += len(w.fields[f].ids)
@@ -262,10 +262,10 @@ func (w *Workspace) compress(in *engine.Inputs) error {
 	return nil
 }
 
-// Numeric fills in.Dense with the dense numbers of rows, [N × Width]. Call it after Sparse, which resets the Inputs. st
+// FillDense fills in.Dense with the dense numbers of rows, [N × Width]. Call it after Sparse, which resets the Inputs. st
 // may be newer than the state that Sparse used, because a worker receives a new state when it pulls parameters. st is
 // only read, and may be nil if the plan learns nothing.
-func (p *Plan) Numeric(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State) error {
+func (p *Plan) FillDense(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State) error {
 	return p.NumericBut(w, in, rows, st, nil)
 }
 
@@ -276,7 +276,7 @@ func (p *Plan) NumericBut(w *Workspace, in *engine.Inputs, rows arrow.RecordBatc
 	if err != nil {
 		return err
 	}
-	if err := w.use(p, st); err != nil {
+	if err := w.noteFrozenTransforms(p, st); err != nil {
 		return err
 	}
 	p.Start(in, st)
@@ -285,40 +285,40 @@ func (p *Plan) NumericBut(w *Workspace, in *engine.Inputs, rows arrow.RecordBatc
 	for j := range p.dense {
 		if len(late) > 0 && late[0] == j {
 			late = late[1:]
-		} else if err := p.number(w, in, rows, st, j); err != nil {
+		} else if err := p.fillDenseColumn(w, in, rows, st, j); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Late computes the dense numbers that an earlier call to NumericBut skipped, and writes them to in.Dense.
-func (p *Plan) Late(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, late []int) error {
+// FillSkippedDense computes the dense numbers that an earlier call to NumericBut skipped, and writes them to in.Dense.
+func (p *Plan) FillSkippedDense(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, late []int) error {
 	rows, err := w.bind(p, rows)
 	if err != nil {
 		return err
 	}
 	for _, j := range late {
-		if err := p.number(w, in, rows, st, j); err != nil {
+		if err := p.fillDenseColumn(w, in, rows, st, j); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// number fills in dense number j of rows.
-func (p *Plan) number(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, j int) error {
+// fillDenseColumn fills in dense number j of rows.
+func (p *Plan) fillDenseColumn(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, j int) error {
 	d := &p.dense[j]
 	arr, err := w.column(rows, d.col)
 	if err != nil {
 		return err
 	}
 	x := grow(&w.x, in.N)
-	if err := d.load(x, w, arr); err != nil {
+	if err := d.loadAndTransform(x, w, arr); err != nil {
 		return columnError(p.columns[d.col].Name, err)
 	}
 	d.standardize(x, arr, st)
-	store(in.Dense, x, j, in.Width)
+	storeColumn(in.Dense, x, j, in.Width)
 	return nil
 }
 

@@ -26,9 +26,9 @@ type moments struct {
 	m2     float64
 }
 
-// scale returns the mean and the inverse of the standard deviation. The inverse is 0 if the deviation is zero or no row
+// meanAndInvStdDev returns the mean and the inverse of the standard deviation. The inverse is 0 if the deviation is zero or no row
 // was seen.
-func (m *moments) scale() (mean, inv float64) {
+func (m *moments) meanAndInvStdDev() (mean, inv float64) {
 	if m.n == 0 || m.m2 <= 0 {
 		return m.mean, 0
 	}
@@ -52,17 +52,17 @@ func (m *moments) merge(b moments) {
 	m.weight = w
 }
 
-// forget scales the moments down so that they count as at most n rows.
-func (m *moments) forget(n float64) {
+// capRowCount scales the moments down so that they count as at most n rows.
+func (m *moments) capRowCount(n float64) {
 	if m.n > n {
 		f := n / m.n
 		m.n, m.weight, m.m2 = n, m.weight*f, m.m2*f
 	}
 }
 
-// bound clips the values of x to outlierLimit standard deviations from the mean. It does nothing until the moments
+// clipOutliers clips the values of x to outlierLimit standard deviations from the mean. It does nothing until the moments
 // cover warmupRows rows.
-func (m *moments) bound(x []float64) {
+func (m *moments) clipOutliers(x []float64) {
 	if m.n < warmupRows || m.m2 <= 0 {
 		return
 	}

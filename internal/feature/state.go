@@ -6,7 +6,7 @@ import "github.com/tidemill/tidemill"
 // ReadState). While there is no writer, any number may read it (Sparse, Numeric).
 type State struct {
 	plan      *Plan
-	labels    labels // label statistics; only used if the plan tracks them
+	labels    labelStats // label statistics; only used if the plan tracks them
 	moments   []moments
 	quantiles []quantileState
 	vocabs    []vocabState
@@ -20,7 +20,7 @@ type State struct {
 func (p *Plan) NewState() *State {
 	return &State{
 		plan:      p,
-		labels:    labels{counts: make([]float64, p.classes())},
+		labels:    labelStats{counts: make([]float64, p.classes())},
 		batch:     make([]float64, p.classes()),
 		moments:   make([]moments, len(p.standardized)),
 		quantiles: make([]quantileState, len(p.quantiles)),

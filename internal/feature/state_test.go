@@ -42,7 +42,7 @@ func TestMergeOfSplits(t *testing.T) {
 			part := rows.NewSlice(int64(lo), int64(hi))
 			// A worker that has seen the frozen state sends smaller deltas, with the same result.
 			if rapid.Bool().Draw(rt, "told") {
-				if err := p.Numeric(w, new(engine.Inputs), part, split); err != nil {
+				if err := p.FillDense(w, new(engine.Inputs), part, split); err != nil {
 					rt.Fatal(err)
 				}
 			}
@@ -135,15 +135,15 @@ func TestQuantilesFreeze(t *testing.T) {
 	rows := batch(t, schema, `{"x":1}`, `{"x":null}`, `{"x":2}`, `{"x":3}`, `{"x":4}`, `{"x":1000}`)
 	st := p.NewState()
 	seed := seedOf("x")
-	if p.SparseFrozen(nil) || p.SparseFrozen(st) || st.Frozen() != 0 || !p.Learns() {
+	if p.SparseFrozen(nil) || p.SparseFrozen(st) || st.Frozen() != 0 || !p.HasLearnedState() {
 		t.Error("an empty state counts as frozen")
 	}
 	learn(t, p, st, rows.NewSlice(0, 4)) // these rows have three non-null values
 	in := inputs(t, p, rows, st)
 	for i := range in.N {
-		want := special(seed, tagUnknown)
+		want := specialID(seed, tagUnknown)
 		if i == 1 {
-			want = special(seed, tagNull)
+			want = specialID(seed, tagNull)
 		}
 		if one(t, in, i, 0) != want {
 			t.Errorf("row %d before freezing: %x", i, in.IDs[i])
@@ -181,13 +181,13 @@ func TestVocabularyFreezes(t *testing.T) {
 	st := p.NewState()
 	learn(t, p, st, rows.NewSlice(0, 6))
 	seed := seedOf("x")
-	if in := inputs(t, p, rows, st); one(t, in, 0, 0) != special(seed, tagUnknown) || one(t, in, 2, 0) != special(seed, tagNull) {
+	if in := inputs(t, p, rows, st); one(t, in, 0, 0) != specialID(seed, tagUnknown) || one(t, in, 2, 0) != specialID(seed, tagNull) {
 		t.Error("ids before freezing")
 	}
 	learn(t, p, st, rows.NewSlice(6, 9)) // the counts are b=3, a=2, c=1; the next c arrives after freezing
 	in := inputs(t, p, rows, st)
 	if one(t, in, 0, 0) != hashText(seed, []byte("b")) || one(t, in, 1, 0) != hashText(seed, []byte("a")) || one(t, in, 4, 0) != one(t, in, 8, 0) ||
-		one(t, in, 4, 0) == hashText(seed, []byte("c")) || one(t, in, 2, 0) != special(seed, tagNull) {
+		one(t, in, 4, 0) == hashText(seed, []byte("c")) || one(t, in, 2, 0) != specialID(seed, tagNull) {
 		t.Errorf("ids %x", in.IDs)
 	}
 }
@@ -218,7 +218,7 @@ func TestNothingLearned(t *testing.T) {
 	p := compile(t, job(tidemill.FeatureSpec{Column: "x"}), schema)
 	st := p.NewState()
 	delta, err := p.AppendDelta(nil, p.NewWorkspace(), batch(t, schema, `{"x":1}`))
-	if err != nil || len(delta) != 0 || st.Merge(delta) != nil || len(mustAppend(t, st.AppendPublic)) != 0 || !p.SparseFrozen(nil) || p.Learns() {
+	if err != nil || len(delta) != 0 || st.Merge(delta) != nil || len(mustAppend(t, st.AppendPublic)) != 0 || !p.SparseFrozen(nil) || p.HasLearnedState() {
 		t.Errorf("delta %x, %v", delta, err)
 	}
 	for _, b := range [][]byte{nil, mustAppend(t, st.AppendBinary)} {

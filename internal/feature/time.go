@@ -16,7 +16,7 @@ const NoTime = engine.NoTime
 // time column or no row has a time. A time column holds timestamps, dates, Unix times (see unixMillis) or text that
 // tidemill.ParseTime accepts. Null and unparsable times are skipped.
 func (p *Plan) EventTimes(rows arrow.RecordBatch) (min, max int64, ok bool) {
-	w := p.borrow()
+	w := p.borrowWorkspace()
 	defer p.pool.Put(w)
 	w.millis = p.Times(w.millis, rows)
 	min, max = math.MaxInt64, math.MinInt64
@@ -45,11 +45,11 @@ func (p *Plan) Times(dst []int64, rows arrow.RecordBatch) []int64 {
 	if p.time < 0 {
 		return dst
 	}
-	if _, made := p.computed.Reads(p.columns[p.time].Name); made {
-		w := p.borrow()
+	if _, made := p.computed.SourceColumns(p.columns[p.time].Name); made {
+		w := p.borrowWorkspace()
 		defer p.pool.Put(w)
 		var err error
-		if rows, err = w.maker.View(rows); err != nil {
+		if rows, err = w.maker.WithComputedColumns(rows); err != nil {
 			return dst
 		}
 	}
@@ -75,7 +75,7 @@ func timesOf(dst []int64, arr arrow.Array, clock *zone.Clock) []int64 {
 			case zoned:
 				dst[i] = t.UnixMilli()
 			default:
-				dst[i] = clock.Moment(t.UnixMicro()) / 1000
+				dst[i] = clock.ToInstant(t.UnixMicro()) / 1000
 			}
 		})
 	case classFloat:
@@ -99,7 +99,7 @@ func timesOf(dst []int64, arr arrow.Array, clock *zone.Clock) []int64 {
 			}
 		} else if clock != nil {
 			for i, t := range dst {
-				dst[i] = clock.Moment(t*1000) / 1000
+				dst[i] = clock.ToInstant(t*1000) / 1000
 			}
 		}
 		fillNulls(dst, arr, NoTime)

@@ -35,7 +35,7 @@ func TestNumberTypes(t *testing.T) {
 		if in.Dense[0] != 3 || in.Dense[1] != 0 {
 			t.Errorf("%s: dense %v", dt, in.Dense)
 		}
-		if one(t, in, 0, 0) != want || one(t, in, 1, 0) != special(seedOf("h"), tagNull) {
+		if one(t, in, 0, 0) != want || one(t, in, 1, 0) != specialID(seedOf("h"), tagNull) {
 			t.Errorf("%s: ids %x", dt, in.IDs)
 		}
 		if p.Check(rows, true) != nil {
@@ -127,7 +127,7 @@ func TestTextTypes(t *testing.T) {
 		for _, r := range []arrow.RecordBatch{rows, rows.NewSlice(3, 60), rows.NewSlice(30, 31)} {
 			in := inputs(t, p, r, nil)
 			seed := seedOf("x")
-			want := []uint64{hashText(seed, []byte(hello)), special(seed, tagNull), hashText(seed, []byte(world))}
+			want := []uint64{hashText(seed, []byte(hello)), specialID(seed, tagNull), hashText(seed, []byte(world))}
 			for i := range in.N {
 				if one(t, in, i, 0) != want[i%3] {
 					t.Fatalf("%s: row %d of %d has id %x", dt, i, in.N, in.IDs[i])
@@ -163,7 +163,7 @@ func TestDictionaryValues(t *testing.T) {
 	p := compile(t, job(tidemill.FeatureSpec{Column: "x"}, tidemill.FeatureSpec{Name: "m", Column: "x", MultiHot: &tidemill.MultiHot{}}),
 		fields("x", dt, "y", arrow.PrimitiveTypes.Int8))
 	for f, name := range []string{"x", "m"} {
-		two, null := hashText(seedOf(name), []byte("two")), special(seedOf(name), tagNull)
+		two, null := hashText(seedOf(name), []byte("two")), specialID(seedOf(name), tagNull)
 		for _, r := range []arrow.RecordBatch{rows, rows.NewSlice(0, 1), rows.NewSlice(2, 4)} {
 			in := inputs(t, p, r, nil)
 			want := []uint64{two, null, null, two}
@@ -216,11 +216,11 @@ func TestTimeTypes(t *testing.T) {
 		}
 	}
 	ms := make([]int64, 4)
-	millis(ms, []int64{-1, -1000, 1999, math.MinInt64}, 1, 1000)
+	scaleToMillis(ms, []int64{-1, -1000, 1999, math.MinInt64}, 1, 1000)
 	if !slices.Equal(ms, []int64{-1, -1, 1, math.MinInt64/1000 - 1}) {
 		t.Errorf("rounding down: %v", ms)
 	}
-	millis(ms, []int64{math.MaxInt64, math.MinInt64, -math.MaxInt64, 5}, 1000, 1)
+	scaleToMillis(ms, []int64{math.MaxInt64, math.MinInt64, -math.MaxInt64, 5}, 1000, 1)
 	if !slices.Equal(ms, []int64{math.MaxInt64, math.MinInt64, math.MinInt64, 5000}) {
 		t.Errorf("saturation: %v", ms)
 	}
@@ -344,7 +344,7 @@ func TestBuckets(t *testing.T) {
 			t.Errorf("row %d is not in bucket %d", i, k)
 		}
 	}
-	if one(t, in, 6, 0) != special(seed, tagNull) {
+	if one(t, in, 6, 0) != specialID(seed, tagNull) {
 		t.Error("a null has no bucket of its own")
 	}
 	if got := fixedEdges(&tidemill.Bucketize{Geometric: []float64{1, 100, 3}}); len(got) != 3 || !near(got[1], 10, 1e-12) || got[2] != 100 {
@@ -385,10 +385,10 @@ func TestVocabularyAndHash(t *testing.T) {
 		text = append(text, fmt.Sprintf(`{"s":"%c","n":%d}`, 'a'+i%4, i))
 	}
 	in := inputs(t, p, batch(t, schema, append(text, `{"s":null,"n":null}`)...), nil)
-	if one(t, in, 0, 0) == one(t, in, 1, 0) || one(t, in, 2, 0) != one(t, in, 3, 0) || one(t, in, 2, 0) != special(seedOf("s"), tagOther) {
+	if one(t, in, 0, 0) == one(t, in, 1, 0) || one(t, in, 2, 0) != one(t, in, 3, 0) || one(t, in, 2, 0) != specialID(seedOf("s"), tagOther) {
 		t.Error("known values do not have ids of their own, or unknown ones do")
 	}
-	if one(t, in, 2, 1) != hashNumber(seedOf("n"), 2) || one(t, in, 3, 1) != special(seedOf("n"), tagOther) {
+	if one(t, in, 2, 1) != hashNumber(seedOf("n"), 2) || one(t, in, 3, 1) != specialID(seedOf("n"), tagOther) {
 		t.Error("numbers in a vocabulary are not compared by value")
 	}
 	seen := map[uint64]int{}
@@ -402,12 +402,12 @@ func TestVocabularyAndHash(t *testing.T) {
 		schema := fields("r", dt, "y", arrow.PrimitiveTypes.Int8)
 		p := compile(t, job(tidemill.FeatureSpec{Column: "r", Vocabulary: &tidemill.Vocabulary{Values: []string{"0.1", "4.7"}}}), schema)
 		in := inputs(t, p, batch(t, schema, `{"r":0.1}`, `{"r":4.7}`, `{"r":4.8}`), nil)
-		if other := special(seedOf("r"), tagOther); one(t, in, 0, 0) == other || one(t, in, 1, 0) == other || one(t, in, 2, 0) != other {
+		if other := specialID(seedOf("r"), tagOther); one(t, in, 0, 0) == other || one(t, in, 1, 0) == other || one(t, in, 2, 0) != other {
 			t.Errorf("%s: known values are taken for unknown ones", dt)
 		}
 	}
 	for f := range 3 {
-		if one(t, in, 100, f) != special(seedOf(p.Shape().FieldNames[f]), tagNull) {
+		if one(t, in, 100, f) != specialID(seedOf(p.Shape().FieldNames[f]), tagNull) {
 			t.Errorf("field %d: the null has no id of its own", f)
 		}
 	}
@@ -435,7 +435,7 @@ func TestSplitInvariance(t *testing.T) {
 		for lo := 0; lo < n; {
 			hi := rapid.IntRange(lo+1, n).Draw(rt, "cut")
 			part := rows.NewSlice(int64(lo), int64(hi))
-			if err := p.Numeric(w, in, part, st); err != nil {
+			if err := p.FillDense(w, in, part, st); err != nil {
 				rt.Fatal(err)
 			}
 			dense := slices.Clone(in.Dense)
@@ -481,14 +481,14 @@ func TestMissingAndWrongColumns(t *testing.T) {
 	if err := p.Sparse(w, in, noB, nil); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), `column "b" is missing`) {
 		t.Errorf("missing text: %v", err)
 	}
-	if err := p.Numeric(w, in, noB, nil); err != nil {
+	if err := p.FillDense(w, in, noB, nil); err != nil {
 		t.Errorf("numeric: %v", err)
 	}
 	if err := p.Labels(in, noB); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("missing label: %v", err)
 	}
 	swapped := batch(t, fields("a", arrow.BinaryTypes.String, "b", arrow.PrimitiveTypes.Float64), `{"a":"x","b":1}`)
-	if err := p.Numeric(w, in, swapped, nil); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), `column "a"`) {
+	if err := p.FillDense(w, in, swapped, nil); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), `column "a"`) {
 		t.Errorf("text for a number: %v", err)
 	}
 	if err := compile(t, wideSpec(), wideSchema()).Sparse(w, in, noB, nil); !errors.Is(err, tidemill.ErrInvalid) {
@@ -535,7 +535,7 @@ func TestConcurrentUse(t *testing.T) {
 				if bad := p.Check(sub, true); bad != nil {
 					return fmt.Errorf("bad rows %v", bad)
 				}
-				if err := errors.Join(p.Sparse(w, in, sub, st), p.Numeric(w, in, sub, st), p.Labels(in, sub)); err != nil {
+				if err := errors.Join(p.Sparse(w, in, sub, st), p.FillDense(w, in, sub, st), p.Labels(in, sub)); err != nil {
 					return err
 				}
 				if !slices.Equal(in.IDs, want.IDs) {

@@ -24,10 +24,10 @@ func IsVector(t arrow.DataType) bool { return classOf(t) == classVector }
 func VectorLength(arrays []arrow.Array) (best int, same bool) {
 	counts, lists := map[int]int{}, 0
 	for _, arr := range arrays {
-		l, ok := listsOf(arr)
-		bitmap, off := nulls(arr)
+		l, ok := newListReader(arr)
+		bitmap, off := validityBitmap(arr)
 		for i := 0; ok && i < arr.Len(); i++ {
-			if !valid(bitmap, off, i) {
+			if !isNotNull(bitmap, off, i) {
 				continue
 			}
 			lists++
@@ -49,7 +49,7 @@ func numericList(t arrow.DataType) bool {
 }
 
 // vector checks a feature that sets length, or whose column requires a length.
-func (c *checker) vector(path string, f *tidemill.FeatureSpec, r role, cl class) {
+func (c *checker) vector(path string, f *tidemill.FeatureSpec, r inputKind, cl typeClass) {
 	at := path + ".length"
 	switch {
 	case f.Length < 0 || f.Length > maxVector:
@@ -77,17 +77,17 @@ func (c *checker) vector(path string, f *tidemill.FeatureSpec, r role, cl class)
 
 // loadElement writes one element of each row's vector to dst; null rows hold garbage.
 func loadElement(dst []float64, arr arrow.Array, element, length int) error {
-	l, ok := listsOf(arr)
+	l, ok := newListReader(arr)
 	if !ok || !numericList(arr.DataType()) {
-		return mismatch(arr, "a list of numbers")
+		return typeMismatchError(arr, "a list of numbers")
 	}
-	bitmap, off := nulls(arr)
-	at := elementsOf(l.child)
+	bitmap, off := validityBitmap(arr)
+	at := newElementReader(l.child)
 	for i := range dst {
 		switch lo, hi := l.at(i); {
 		case hi-lo == length:
 			dst[i] = at.value(lo + element)
-		case valid(bitmap, off, i):
+		case isNotNull(bitmap, off, i):
 			return tidemill.Invalid("row %d: %s", "", i, wrongLength(hi-lo, length))
 		}
 	}
@@ -98,24 +98,24 @@ func wrongLength(have, want int) string {
 	return fmt.Sprintf("the list has %d numbers, and the vector needs %d", have, want)
 }
 
-// elements reads the numbers in a list column one by one.
-type elements struct {
+// elementReader reads the numbers in a list column one by one.
+type elementReader struct {
 	f32 []float32
 	f64 []float64
 	arr arrow.Array
 }
 
-func elementsOf(arr arrow.Array) elements {
+func newElementReader(arr arrow.Array) elementReader {
 	switch a := arr.(type) {
 	case *array.Float32:
-		return elements{f32: a.Float32Values()}
+		return elementReader{f32: a.Float32Values()}
 	case *array.Float64:
-		return elements{f64: a.Float64Values()}
+		return elementReader{f64: a.Float64Values()}
 	}
-	return elements{arr: arr}
+	return elementReader{arr: arr}
 }
 
-func (e *elements) value(i int) float64 {
+func (e *elementReader) value(i int) float64 {
 	switch {
 	case e.f32 != nil:
 		return float64(e.f32[i])
@@ -147,7 +147,7 @@ func (e *elements) value(i int) float64 {
 
 // checkVectors appends to bad the rows whose list has the wrong length, or a missing or non-finite element.
 func checkVectors(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
-	l, ok := listsOf(arr)
+	l, ok := newListReader(arr)
 	if !ok || !numericList(arr.DataType()) {
 		return bad
 	}
@@ -155,11 +155,11 @@ func checkVectors(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
 	if c.bounded {
 		limit = math.MaxFloat32
 	}
-	bitmap, off := nulls(arr)
-	inner, innerOff := nulls(l.child)
-	at := elementsOf(l.child)
+	bitmap, off := validityBitmap(arr)
+	inner, innerOff := validityBitmap(l.child)
+	at := newElementReader(l.child)
 	for i := range arr.Len() {
-		if !valid(bitmap, off, i) {
+		if !isNotNull(bitmap, off, i) {
 			continue
 		}
 		lo, hi := l.at(i)
@@ -168,7 +168,7 @@ func checkVectors(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
 			reason = wrongLength(hi-lo, c.length)
 		}
 		for k := lo; k < hi && reason == ""; k++ {
-			if !valid(inner, innerOff, k) {
+			if !isNotNull(inner, innerOff, k) {
 				reason = fmt.Sprintf("element %d is missing; a vector has all its numbers, or is null as a whole", k-lo)
 			} else if v := at.value(k); !(math.Abs(v) <= limit) {
 				reason = fmt.Sprintf("element %d, %v, is not a finite 32-bit number", k-lo, v)

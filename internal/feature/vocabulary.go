@@ -7,8 +7,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// vocabulary returns the raw ids that values would have in a column of type t.
-func vocabulary(values []string, seed uint64, t arrow.DataType) *idSet {
+// vocabularyIDs returns the raw ids that values would have in a column of type t.
+func vocabularyIDs(values []string, seed uint64, t arrow.DataType) *idSet {
 	if classOf(t) == classList {
 		t = t.(arrow.ListLikeType).Elem()
 	}
@@ -58,7 +58,7 @@ func (s *State) setVocab(i int, known []uint64) {
 	v := &s.vocabs[i]
 	v.frozen, v.known, v.set = true, known, newIDSet(known)
 	// The meaning of "not in the vocabulary" depends on the vocabulary, so its id does too.
-	h := s.plan.fields[s.plan.vocabs[i].field].category.other
+	h := s.plan.fields[s.plan.vocabs[i].field].categoryEncoder.other
 	for _, id := range known {
 		h = crossStep(h, id)
 	}
@@ -77,10 +77,10 @@ func (p *Plan) appendValues(dst []byte, w *Workspace, rows arrow.RecordBatch, i,
 		return dst, err
 	}
 	if f.role == roleMulti {
-		err = f.multi.raw(out, w, arr)
+		err = f.multiHotEncoder.hashRawIDs(out, w, arr)
 	} else {
 		out.offs = out.offs[:0]
-		err = f.category.raw(grow(&out.ids, n), w, arr, 0)
+		err = f.categoryEncoder.hashRawIDs(grow(&out.ids, n), w, arr, 0)
 	}
 	if err != nil {
 		return dst, columnError(p.columns[f.col].Name, err)
@@ -92,7 +92,7 @@ func (p *Plan) appendValues(dst []byte, w *Workspace, rows arrow.RecordBatch, i,
 		if f.role == roleMulti {
 			lo, hi = int(out.offs[k]), int(out.offs[k+1])
 		}
-		if hi == lo || hi == lo+1 && out.ids[lo] == f.category.null || p.weighs && w.weights[k] == 0 {
+		if hi == lo || hi == lo+1 && out.ids[lo] == f.categoryEncoder.null || p.weighs && w.weights[k] == 0 {
 			return nil
 		}
 		return out.ids[lo:hi]

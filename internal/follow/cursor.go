@@ -27,9 +27,9 @@ type Cursor struct {
 	run    *route.Run // nil if the log has no pipes
 }
 
-// A Piece is a batch of one partition, or of the merged log. If the log has pipes, it holds the rows that they will
+// A LogBatch is a batch of one partition, or of the merged log. If the log has pipes, it holds the rows that they will
 // write, and its offsets have no meaning.
-type Piece struct {
+type LogBatch struct {
 	tidemill.Batch
 	// Span locates the rows of a merged log in their partitions. It is nil for a batch of one partition.
 	Span *order.Span
@@ -48,13 +48,13 @@ func (l *Log) Cursor(from tidemill.Cut, merge bool) *Cursor {
 // Read returns the rows up to the cut to, in pieces of about most rows. If to is nil, it waits for new rows until ctx
 // ends. A piece may have no rows. As with source.Scan, each piece is released after the loop's body, and an error ends
 // the sequence.
-func (c *Cursor) Read(ctx context.Context, to tidemill.Cut, most int) iter.Seq2[Piece, error] {
-	return func(yield func(Piece, error) bool) {
+func (c *Cursor) Read(ctx context.Context, to tidemill.Cut, most int) iter.Seq2[LogBatch, error] {
+	return func(yield func(LogBatch, error) bool) {
 		read := c.readPartitions
 		if len(c.Next) > 1 && (to == nil || c.merged && c.Next.Max(to).Rows() > c.Next.Rows()) {
 			read = c.readMerged
 		}
-		err := read(ctx, to, most, func(p Piece) (more bool, err error) {
+		err := read(ctx, to, most, func(p LogBatch) (more bool, err error) {
 			if c.run != nil {
 				if p.Rows, err = c.run.Apply(p.Rows, partitionsOf(p)); err != nil {
 					return false, err
@@ -64,12 +64,12 @@ func (c *Cursor) Read(ctx context.Context, to tidemill.Cut, most int) iter.Seq2[
 			return yield(p, nil), nil
 		})
 		if err != nil {
-			yield(Piece{}, fmt.Errorf("read topic %s: %w", c.log.Info.Name, err))
+			yield(LogBatch{}, fmt.Errorf("read topic %s: %w", c.log.Info.Name, err))
 		}
 	}
 }
 
-func (c *Cursor) readPartitions(ctx context.Context, to tidemill.Cut, most int, f func(Piece) (bool, error)) error {
+func (c *Cursor) readPartitions(ctx context.Context, to tidemill.Cut, most int, f func(LogBatch) (bool, error)) error {
 	for p := range c.Next {
 		rng := tidemill.Range{First: c.Next[p], Next: math.MaxInt64}
 		if to != nil {
@@ -80,7 +80,7 @@ func (c *Cursor) readPartitions(ctx context.Context, to tidemill.Cut, most int, 
 				return err
 			}
 			c.Next[p] = b.Range.Next
-			if more, err := f(Piece{Batch: b}); !more {
+			if more, err := f(LogBatch{Batch: b}); !more {
 				return err
 			}
 		}
@@ -88,7 +88,7 @@ func (c *Cursor) readPartitions(ctx context.Context, to tidemill.Cut, most int, 
 	return nil
 }
 
-func (c *Cursor) readMerged(ctx context.Context, to tidemill.Cut, most int, f func(Piece) (bool, error)) error {
+func (c *Cursor) readMerged(ctx context.Context, to tidemill.Cut, most int, f func(LogBatch) (bool, error)) error {
 	l, s := c.log, *c.log.spec
 	if c.Prompt {
 		s.Train.Linger = 0
@@ -105,9 +105,9 @@ func (c *Cursor) readMerged(ctx context.Context, to tidemill.Cut, most int, f fu
 	if to != nil {
 		to = c.Next.Max(to)
 	}
-	cfg := merged.Following(&s, l.Info.Schema, c.Next.Clone(), to)
+	cfg := merged.ReproducingConfig(&s, l.Info.Schema, c.Next.Clone(), to)
 	if l.route != nil {
-		cfg.Clock = l.route.Clock(s.Time, l.Info.Schema)
+		cfg.Clock = l.route.EventTimeReader(s.Time, l.Info.Schema)
 	}
 	r, err := merged.NewReader(ctx, l.Topic, l.Info, cfg)
 	if err != nil {
@@ -123,7 +123,7 @@ func (c *Cursor) readMerged(ctx context.Context, to tidemill.Cut, most int, f fu
 			return err
 		}
 		c.Next = r.Cut().Clone()
-		more, err := f(Piece{b, &span})
+		more, err := f(LogBatch{b, &span})
 		b.Rows.Release()
 		if !more {
 			return err
@@ -132,7 +132,7 @@ func (c *Cursor) readMerged(ctx context.Context, to tidemill.Cut, most int, f fu
 }
 
 // partitionsOf returns the partition of each row of a piece.
-func partitionsOf(p Piece) []int64 {
+func partitionsOf(p LogBatch) []int64 {
 	all := make([]int64, p.Rows.NumRows())
 	for i := range all {
 		all[i] = int64(p.Partition)

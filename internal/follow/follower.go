@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// Start describes the state that Log.Restore prepares.
+// Start describes the state that Log.RestoreFollower prepares.
 type Start struct {
 	// Store holds the snapshots of the job named Job. If it is nil, the state is computed from the topic alone.
 	Store *blob.Bucket
@@ -42,20 +42,20 @@ type Follower struct {
 	plan *windowed.Plan
 }
 
-// Empty returns a Follower at the given position whose windows are empty. The argument merge is as Start.Merge.
-func (l *Log) Empty(plan *windowed.Plan, at tidemill.Cut, merge bool) *Follower {
+// NewEmptyFollower returns a Follower at the given position whose windows are empty. The argument merge is as Start.Merge.
+func (l *Log) NewEmptyFollower(plan *windowed.Plan, at tidemill.Cut, merge bool) *Follower {
 	f := &Follower{Cursor: l.Cursor(at, merge || l.spec.Train.Lanes > 0 || !l.own), plan: plan}
 	for p := range at {
 		if p == 0 || !f.merged {
-			f.Pages = append(f.Pages, plan.Pages())
+			f.Pages = append(f.Pages, plan.NewPages())
 		}
 	}
 	return f
 }
 
-// Restore returns a Follower at a position from which the windows of plan become complete by start.At.
-func (l *Log) Restore(ctx context.Context, plan *windowed.Plan, start Start) (*Follower, error) {
-	f := l.Empty(plan, nil, start.Merge)
+// RestoreFollower returns a Follower at a position from which the windows of plan become complete by start.At.
+func (l *Log) RestoreFollower(ctx context.Context, plan *windowed.Plan, start Start) (*Follower, error) {
+	f := l.NewEmptyFollower(plan, nil, start.Merge)
 	if start.Store != nil && l.own {
 		past, err := ReadPast(ctx, start.Store, start.Job, plan, l.spec.Train.Lanes > 0, start.At)
 		if err != nil {
@@ -96,12 +96,12 @@ func (f *Follower) Resume(ctx context.Context, l *Log, start Start) error {
 		from := at[p]
 		if p < l.Info.Partitions {
 			var err error
-			if from, err = l.Back(ctx, f.plan, p, floor[p], min(at[p], l.Info.Next[p])); err != nil {
+			if from, err = l.BackfillStart(ctx, f.plan, p, floor[p], min(at[p], l.Info.Next[p])); err != nil {
 				return err
 			}
 		}
 		if start.Live {
-			appended, err := l.Topic.OffsetAt(ctx, p, time.Now().Add(-f.plan.Longest()-l.PipesReach()-l.spec.Time.MaxOutOfOrder))
+			appended, err := l.Topic.OffsetAt(ctx, p, time.Now().Add(-f.plan.MaxLookback()-l.PipesReach()-l.spec.Time.MaxOutOfOrder))
 			if err != nil {
 				return err
 			}
@@ -109,7 +109,7 @@ func (f *Follower) Resume(ctx context.Context, l *Log, start Start) error {
 		}
 		f.Next, f.Incomplete = append(f.Next, from), f.Incomplete || from > 0 && from == first[p]
 		if len(f.Pages) == 0 || !f.merged {
-			f.Pages = append(f.Pages, f.plan.Pages())
+			f.Pages = append(f.Pages, f.plan.NewPages())
 		}
 	}
 	for p := range f.Next {
@@ -121,17 +121,17 @@ func (f *Follower) Resume(ctx context.Context, l *Log, start Start) error {
 }
 
 // Add adds a piece that Read has returned to the windows.
-func (f *Follower) Add(p Piece) error {
+func (f *Follower) Add(p LogBatch) error {
 	switch {
 	case f.merged:
-		return f.plan.Note(f.Pages[0], p.Rows)
+		return f.plan.AddRows(f.Pages[0], p.Rows)
 	case p.Span == nil:
-		return f.plan.Note(f.Pages[p.Partition], p.Rows)
+		return f.plan.AddRows(f.Pages[p.Partition], p.Rows)
 	}
 	parts, err := merged.Split(p.Batch, *p.Span)
 	for _, part := range parts {
 		if err == nil {
-			err = f.plan.Note(f.Pages[part.Partition], part.Rows)
+			err = f.plan.AddRows(f.Pages[part.Partition], part.Rows)
 		}
 		part.Rows.Release()
 	}

@@ -24,11 +24,11 @@ type Log struct {
 	kafka bool         // whether the topic is in Kafka
 	route *route.Route // the pipes between the topic and the job's own; nil if there are none
 
-	probes map[probe]int64 // the event times that Seek has read
+	probes map[logPosition]int64 // the event times that Seek has read
 }
 
-// Of returns the Log of the open topic that a job trains on.
-func Of(topic source.Topic, info source.Info, s *tidemill.Spec) *Log {
+// NewLog returns the Log of the open topic that a job trains on.
+func NewLog(topic source.Topic, info source.Info, s *tidemill.Spec) *Log {
 	return &Log{Topic: topic, Info: info, spec: s, own: true, kafka: s.Stream.Kafka != nil}
 }
 
@@ -85,8 +85,8 @@ func open(ctx context.Context, stream source.Stream, s *tidemill.Spec, at *tidem
 	return &Log{Topic: topic, Info: info, spec: s, own: own, kafka: at.Kafka != nil}, nil
 }
 
-// Own reports whether the topic is the one that the job trains on.
-func (l *Log) Own() bool { return l.own }
+// IsTrainingTopic reports whether the topic is the one that the job trains on.
+func (l *Log) IsTrainingTopic() bool { return l.own }
 
 // InKafka reports whether the topic is in Kafka, and not in the cluster's stream.
 func (l *Log) InKafka() bool { return l.kafka }
@@ -102,16 +102,16 @@ func (l *Log) Schema() *arrow.Schema {
 // Clock returns the reader of the event times in the topic's stored rows, or nil if plan needs none or they are not
 // known.
 func (l *Log) Clock(plan *windowed.Plan) *feature.Clock {
-	if l.route != nil && plan.Timed() {
-		return l.route.Clock(l.spec.Time, l.Info.Schema)
+	if l.route != nil && plan.NeedsEventTime() {
+		return l.route.EventTimeReader(l.spec.Time, l.Info.Schema)
 	}
-	return plan.Clock()
+	return plan.EventTimeReader()
 }
 
 // PipesReach returns how far the pipes between the topic and the job's own look back in event time.
 func (l *Log) PipesReach() time.Duration {
 	if l.route != nil {
-		return l.route.Reach()
+		return l.route.Lookback()
 	}
 	return 0
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// Past is the state of a job's windowed aggregates at one position in its topic.
-type Past struct {
+// WindowSnapshot is the state of a job's windowed aggregates at one position in its topic.
+type WindowSnapshot struct {
 	Cut   tidemill.Cut
 	Pages []*windowed.Pages // one set of pages per partition, or a single set if the job reads a merged log
 }
@@ -23,21 +23,21 @@ type Past struct {
 // plan, since a resubmitted job may have different columns. If the argument until is not nil, snapshots beyond those
 // offsets are ignored. ReadPast returns nil if no suitable snapshot remains. If merged is set, it reads the aggregates
 // over the merged log of all partitions, instead of those of each partition.
-func ReadPast(ctx context.Context, b *blob.Bucket, job string, plan *windowed.Plan, merged bool, until tidemill.Cut) (*Past, error) {
+func ReadPast(ctx context.Context, b *blob.Bucket, job string, plan *windowed.Plan, merged bool, until tidemill.Cut) (*WindowSnapshot, error) {
 	if snapshot.CheckName("job", job) != nil {
 		return nil, nil
 	}
-	chain, err := snapshot.Snapshots(b, job)
+	chain, err := snapshot.ManifestChain(b, job)
 	if err != nil {
 		return nil, err
 	}
-	_, m, err := snapshot.Latest(ctx, chain)
+	_, m, err := snapshot.LatestRecordNumber(ctx, chain)
 	for err == nil && m != nil {
 		cut := m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins)
 		fits := len(cut) == 1 || merged == (m.Spec.Train.Lanes > 0)
 		if fits && (until == nil || slices.Equal(until, until.Max(cut))) && hasAggregates(m, plan) {
-			past, perr := pastOf(ctx, b, m, cut, plan)
-			if perr == nil || !gone(perr) {
+			past, perr := readWindowSnapshot(ctx, b, m, cut, plan)
+			if perr == nil || !isSnapshotLost(perr) {
 				return past, perr
 			}
 		}
@@ -46,7 +46,7 @@ func ReadPast(ctx context.Context, b *blob.Bucket, job string, plan *windowed.Pl
 		}
 		m, err = snapshot.ReadManifest(ctx, chain, m.Parent)
 	}
-	if gone(err) {
+	if isSnapshotLost(err) {
 		err = nil
 	}
 	return nil, err
@@ -62,19 +62,19 @@ func hasAggregates(m *snapshot.Manifest, plan *windowed.Plan) bool {
 	if err != nil {
 		return false
 	}
-	lacks, _ := plan.Lacks(was)
+	lacks, _ := plan.ColumnsToBackfill(was)
 	return len(lacks) == 0
 }
 
-// gone reports whether err means that a snapshot was garbage-collected or is damaged.
-func gone(err error) bool {
+// isSnapshotLost reports whether err means that a snapshot was garbage-collected or is damaged.
+func isSnapshotLost(err error) bool {
 	return errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrCorrupt)
 }
 
-func pastOf(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, cut tidemill.Cut, plan *windowed.Plan) (*Past, error) {
-	r := pastReader{m: m, past: &Past{Cut: cut}}
+func readWindowSnapshot(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, cut tidemill.Cut, plan *windowed.Plan) (*WindowSnapshot, error) {
+	r := pastReader{m: m, past: &WindowSnapshot{Cut: cut}}
 	for range cut {
-		pages := plan.Pages()
+		pages := plan.NewPages()
 		pages.WholeSums = m.Format == snapshot.WholeSumsFormat
 		r.past.Pages = append(r.past.Pages, pages)
 		if m.Spec.Train.Lanes > 0 {
@@ -97,7 +97,7 @@ func pastOf(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, cut tidem
 // pastReader is a snapshot.Sink that extracts the pages of windowed aggregates.
 type pastReader struct {
 	m      *snapshot.Manifest
-	past   *Past
+	past   *WindowSnapshot
 	tables []int // maps each table of the snapshot's layout to a table of the plan; -1 if it holds no pages
 }
 
@@ -107,7 +107,7 @@ func (r *pastReader) Rows(_, table int, ids []uint64, rows []float32) error {
 	width := t.Width()
 	for i, id := range ids {
 		page := t.Weight(rows[i*width : (i+1)*width])
-		p := windowed.Owner(page)
+		p := windowed.OwnerPartition(page)
 		o := tidemill.Origin{Topic: r.m.StreamTopic, Partition: p}
 		if p >= 0 && p < len(r.m.Origins) && r.m.Origins[p].Topic != "" {
 			o = r.m.Origins[p]

@@ -38,7 +38,7 @@ func readONNX(data []byte) (*Model, error) {
 	m.Unsupported, m.MayLackLink = g.Unsupported, g.Metadata[treesKey] == ""
 	switch {
 	case g.Metadata[treesKey] != "":
-		return m.followedBy(g, g.Metadata[treesKey])
+		return m.attachTreeModel(g, g.Metadata[treesKey])
 	case g.Unbounded && g.Probabilities: // the outputs are a classifier's margins, or probabilities that do not add up to 1
 		m.Predicts, m.Outputs, c = Number, g.Outputs, &graphModel{graph: g}
 	case g.Network:
@@ -54,12 +54,12 @@ const treesKey = "tidemill.trees.1"
 // pipeline is an ONNX graph that preprocesses the columns, followed by a tree model.
 type pipeline struct {
 	graph *onnx.Graph
-	trees computer
+	trees predictor
 }
 
-// followedBy makes m a two-stage model: the ONNX graph g preprocesses the columns, and the LightGBM or XGBoost model in
+// attachTreeModel makes m a two-stage model: the ONNX graph g preprocesses the columns, and the LightGBM or XGBoost model in
 // file predicts from the graph's outputs.
-func (m *Model) followedBy(g *onnx.Graph, file string) (*Model, error) {
+func (m *Model) attachTreeModel(g *onnx.Graph, file string) (*Model, error) {
 	if !isLightGBM([]byte(file)) && file[0] != '{' {
 		return nil, fmt.Errorf("%s does not hold a LightGBM or XGBoost model", treesKey)
 	}
@@ -74,7 +74,7 @@ func (m *Model) followedBy(g *onnx.Graph, file string) (*Model, error) {
 	return m.withComputer(&pipeline{g, t.compute})
 }
 
-func (p *pipeline) prepare(in []Values, n int) ([]Values, error) {
+func (p *pipeline) preprocess(in []Values, n int) ([]Values, error) {
 	width := p.graph.Outputs
 	byRow, byColumn, out := make([]float64, n*width), make([]float64, n*width), make([]Values, width)
 	if err := p.graph.Run(byRow, columns(in), n); err != nil {
@@ -90,14 +90,14 @@ func (p *pipeline) prepare(in []Values, n int) ([]Values, error) {
 }
 
 func (p *pipeline) predict(dst []float64, in []Values, n int) (err error) {
-	if in, err = p.prepare(in, n); err != nil {
+	if in, err = p.preprocess(in, n); err != nil {
 		return err
 	}
 	return p.trees.predict(dst, in, n)
 }
 
 func (p *pipeline) logOdds(dst []float64, in []Values, n, class int) (err error) {
-	if in, err = p.prepare(in, n); err != nil {
+	if in, err = p.preprocess(in, n); err != nil {
 		return err
 	}
 	return p.trees.logOdds(dst, in, n, class)
@@ -113,10 +113,10 @@ func (c *graphModel) predict(dst []float64, in []Values, n int) error {
 	if !c.second {
 		return c.graph.Run(dst, columns(in), n)
 	}
-	return c.class(dst, in, n, 1)
+	return c.predictClass(dst, in, n, 1)
 }
 
-func (c *graphModel) class(dst []float64, in []Values, n, class int) error {
+func (c *graphModel) predictClass(dst []float64, in []Values, n, class int) error {
 	all := make([]float64, n*c.graph.Outputs)
 	err := c.graph.Run(all, columns(in), n)
 	for i := range dst {
@@ -129,7 +129,7 @@ func (c *graphModel) logOdds(dst []float64, in []Values, n, class int) error {
 	if c.second {
 		class = 1
 	}
-	err := c.class(dst, in, n, class)
+	err := c.predictClass(dst, in, n, class)
 	for i, p := range dst {
 		dst[i] = oddsOf(p)
 	}

@@ -18,7 +18,7 @@ func readLightGBM(text string) (*Model, error) {
 	if !ok {
 		return nil, fmt.Errorf("the file has no trees")
 	}
-	whole := lines(head)
+	whole := parseKeyValues(head)
 	outputs := 1
 	if s := whole["num_tree_per_iteration"]; s != "" {
 		n, err := strconv.Atoi(s)
@@ -38,7 +38,7 @@ func readLightGBM(text string) (*Model, error) {
 	trees := &forest.Trees{Base: make([]float64, outputs)}
 	body, tail, _ := strings.Cut(rest, "\nend of trees")
 	for k, part := range strings.Split(body, "\nTree=") {
-		if err := lightGBMTree(trees, lines(part), int32(k%outputs)); err != nil {
+		if err := lightGBMTree(trees, parseKeyValues(part), int32(k%outputs)); err != nil {
 			return nil, fmt.Errorf("tree %d: %w", k, err)
 		}
 	}
@@ -64,8 +64,8 @@ func readLightGBM(text string) (*Model, error) {
 	for i, name := range strings.FieldsFunc(whole["feature_names"], func(r rune) bool { return r == ' ' }) {
 		m.Inputs = append(m.Inputs, Input{Name: name, Categorical: i < len(m.ranges) && m.ranges[i] != "none" && m.ranges[i][0] != '['})
 	}
-	m.Numbered = numbered(m.Inputs, "Column_")
-	if settled, err := m.assign(func(i int, _ []string) Fit { return Fit{Can: true, Must: m.Inputs[i].Categorical} }); err == nil {
+	m.Numbered = hasNumberedInputs(m.Inputs, "Column_")
+	if settled, err := m.bestListAssignment(func(i int, _ []string) Fit { return Fit{Can: true, Must: m.Inputs[i].Categorical} }); err == nil {
 		// This assignment of category lists to inputs is provisional, for callers without a topic. Settle may correct
 		// it.
 		m.Inputs = settled.Inputs
@@ -73,8 +73,8 @@ func readLightGBM(text string) (*Model, error) {
 	return m.withComputer(t)
 }
 
-// lines parses lines of the form KEY=VALUE or KEY into a map.
-func lines(part string) map[string]string {
+// parseKeyValues parses lines of the form KEY=VALUE or KEY into a map.
+func parseKeyValues(part string) map[string]string {
 	m := map[string]string{}
 	for line := range strings.Lines(part) {
 		k, v, _ := strings.Cut(strings.TrimSpace(line), "=")
@@ -121,9 +121,9 @@ func lightGBMObjective(m *Model, t *treeModel, objective []string) error {
 	return nil
 }
 
-// numbers parses a space-separated list of numbers. It stores a parse error in *first, unless that already holds an
+// parseFloats parses a space-separated list of numbers. It stores a parse error in *first, unless that already holds an
 // error.
-func numbers(s string, first *error) []float64 {
+func parseFloats(s string, first *error) []float64 {
 	words := strings.Fields(s)
 	out := make([]float64, len(words))
 	for i, w := range words {
@@ -136,9 +136,9 @@ func numbers(s string, first *error) []float64 {
 	return out
 }
 
-// wholes parses a space-separated list of 32-bit integers. It stores a parse error in *first, unless that already holds
+// parseInts parses a space-separated list of 32-bit integers. It stores a parse error in *first, unless that already holds
 // an error.
-func wholes(s string, first *error) []int32 {
+func parseInts(s string, first *error) []int32 {
 	words := strings.Fields(s)
 	out := make([]int32, len(words))
 	for i, w := range words {
@@ -156,10 +156,10 @@ func lightGBMTree(to *forest.Trees, tree map[string]string, output int32) error 
 		return fmt.Errorf("its leaves are linear models: train it with linear_tree=False")
 	}
 	var err error
-	values := numbers(tree["leaf_value"], &err)
-	splits, columns, kinds := numbers(tree["threshold"], &err), wholes(tree["split_feature"], &err), wholes(tree["decision_type"], &err)
-	left, right := wholes(tree["left_child"], &err), wholes(tree["right_child"], &err)
-	bounds, words := wholes(tree["cat_boundaries"], &err), wholes(tree["cat_threshold"], &err)
+	values := parseFloats(tree["leaf_value"], &err)
+	splits, columns, kinds := parseFloats(tree["threshold"], &err), parseInts(tree["split_feature"], &err), parseInts(tree["decision_type"], &err)
+	left, right := parseInts(tree["left_child"], &err), parseInts(tree["right_child"], &err)
+	bounds, words := parseInts(tree["cat_boundaries"], &err), parseInts(tree["cat_threshold"], &err)
 	if err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func lightGBMTree(to *forest.Trees, tree map[string]string, output int32) error 
 		d := forest.Node{Split: splits[i], Column: columns[i], Left: node(left[i]), Right: node(right[i]), MissingLeft: kinds[i]&2 != 0, Test: forest.AtMost}
 		switch missing := kinds[i] >> 2 & 3; {
 		case kinds[i]&1 != 0: // this is a categorical split
-			set, err := setOf(splits[i], bounds, words)
+			set, err := categorySet(splits[i], bounds, words)
 			if err != nil {
 				return err
 			}
@@ -199,9 +199,9 @@ func lightGBMTree(to *forest.Trees, tree map[string]string, output int32) error 
 	return nil
 }
 
-// setOf returns category set k of a tree. The file stores it as a bitmap in the 32-bit words
+// categorySet returns category set k of a tree. The file stores it as a bitmap in the 32-bit words
 // words[bounds[k]:bounds[k+1]].
-func setOf(k float64, bounds, words []int32) ([]uint64, error) {
+func categorySet(k float64, bounds, words []int32) ([]uint64, error) {
 	i := int(k)
 	if !(k >= 0) || k >= float64(len(bounds)-1) || bounds[i] < 0 || bounds[i+1] < bounds[i] || int(bounds[i+1]) > len(words) {
 		return nil, fmt.Errorf("category set %v does not exist", k)

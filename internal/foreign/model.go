@@ -70,11 +70,11 @@ type Model struct {
 	// Unsupported is the reason why new jobs and imports must refuse the model, or nil.
 	Unsupported error
 
-	former *Model   // legacy interpretation of the file; see Former
-	owner  *Model   // If this Model is a copy, owner is the original. The reference keeps the original in the cache that Held reads.
+	former *Model   // legacy interpretation of the file; see LegacyInterpretation
+	owner  *Model   // If this Model is a copy, owner is the original. The reference keeps the original in the cache that CachedModel reads.
 	ranges []string // value range of each input, from LightGBM's feature_infos
 
-	compute computer
+	compute predictor
 	// Model.lists holds LightGBM's category lists that are not yet assigned to columns. Model.open holds the indexes of
 	// the inputs to which a list may be assigned.
 	lists [][]string
@@ -88,8 +88,8 @@ type Values struct {
 	Texts   []string
 }
 
-// computer computes a model's outputs for n rows.
-type computer interface {
+// predictor computes a model's outputs for n rows.
+type predictor interface {
 	// predict writes predictions to dst [n × outputs].
 	predict(dst []float64, in []Values, n int) error
 	// logOdds writes ln(p/(1-p)) of one class to dst [n].
@@ -99,9 +99,9 @@ type computer interface {
 // MaxBytes is the maximum size of a model file.
 const MaxBytes = 512 << 20
 
-// Known reports whether data begins like a supported model file, or like an unsupported one for which Read gives export
+// IsModelFile reports whether data begins like a supported model file, or like an unsupported one for which Read gives export
 // instructions.
-func Known(data []byte) bool {
+func IsModelFile(data []byte) bool {
 	// an ONNX file begins with field 1, a small version number
 	return len(data) > 1 && (isLightGBM(data) || data[0] == '{' || data[0] == 0x08 && data[1] < 0x20 || unsupportedFormat(data) != nil)
 }
@@ -138,7 +138,7 @@ func Read(data []byte) (m *Model, err error) {
 }
 
 // withComputer sets c as the implementation of m, and returns m.
-func (m *Model) withComputer(c computer) (*Model, error) {
+func (m *Model) withComputer(c predictor) (*Model, error) {
 	m.compute = c
 	if m.former != nil && m.former.compute == nil {
 		_, _ = m.former.withComputer(c)
@@ -220,8 +220,8 @@ func oddsOf(p float64) float64 {
 	return kernel.Log(p / (1 - p))
 }
 
-// numbered reports whether the inputs are called PREFIX0, PREFIX1 and so on.
-func numbered(inputs []Input, prefix string) bool {
+// hasNumberedInputs reports whether the inputs are called PREFIX0, PREFIX1 and so on.
+func hasNumberedInputs(inputs []Input, prefix string) bool {
 	for i := range inputs {
 		if inputs[i].Name != prefix+strconv.Itoa(i) {
 			return false
@@ -238,8 +238,8 @@ func float32Of(v float64) float64 {
 	return float64(float32(v))
 }
 
-// Says describes the predictions in a few words.
-func (m *Model) Says() string {
+// DescribeOutput describes the predictions in a few words.
+func (m *Model) DescribeOutput() string {
 	switch {
 	case m.Predicts == Binary:
 		return "the probability of the second of two classes"

@@ -9,22 +9,22 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// A link is the function that turns the sums of trees into predictions.
-type link uint8
+// A linkFunction is the function that turns the sums of trees into predictions.
+type linkFunction uint8
 
 const (
-	identity  link = iota
-	logit          // 1/(1+e⁻ᵏˣ), applied to each output separately
-	softmax        // softmax over all outputs
-	logarithm      // log link: the prediction is eˣ
-	root           // square-root link: the prediction is x², with the sign of x
-	intensity      // softplus: the prediction is ln(1+eˣ)
+	identity  linkFunction = iota
+	logit                  // 1/(1+e⁻ᵏˣ), applied to each output separately
+	softmax                // softmax over all outputs
+	logarithm              // log link: the prediction is eˣ
+	root                   // square-root link: the prediction is x², with the sign of x
+	intensity              // softplus: the prediction is ln(1+eˣ)
 )
 
 // treeModel is a tree ensemble with its link function.
 type treeModel struct {
 	forest *forest.Forest
-	link   link
+	link   linkFunction
 	scale  float64 // factor k of the logit link; 0 means 1
 	narrow bool    // true if inputs are rounded to float32
 
@@ -71,7 +71,7 @@ func (t *treeModel) predict(dst []float64, in []Values, n int) error {
 		switch t.link {
 		case logit:
 			for i, z := range sums {
-				sums[i] = sigmoidOf(t.factor() * z)
+				sums[i] = sigmoidOf(t.scaleFactor() * z)
 			}
 		case softmax:
 			for i := 0; i < len(sums); i += outputs {
@@ -95,7 +95,7 @@ func (t *treeModel) predict(dst []float64, in []Values, n int) error {
 	return nil
 }
 
-func (t *treeModel) factor() float64 {
+func (t *treeModel) scaleFactor() float64 {
 	if t.scale == 0 {
 		return 1
 	}
@@ -110,7 +110,7 @@ func (t *treeModel) logOdds(dst []float64, in []Values, n, class int) error {
 			if t.link == softmax {
 				dst[from+i] = oddsAmong(row, class)
 			} else {
-				dst[from+i] = t.factor() * row[class]
+				dst[from+i] = t.scaleFactor() * row[class]
 			}
 		}
 	})

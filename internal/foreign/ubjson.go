@@ -26,7 +26,7 @@ const maxDepth = 64
 // type but int64 become []float64.
 func readUBJSON(data []byte) (any, error) {
 	u := &ubjson{b: data, values: 2*len(data) + 64}
-	t, err := u.letter()
+	t, err := u.readMarker()
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func readUBJSON(data []byte) (any, error) {
 	return v, nil
 }
 
-func (u *ubjson) letter() (byte, error) {
+func (u *ubjson) readMarker() (byte, error) {
 	b, err := u.take(1)
 	if err != nil {
 		return 0, err
@@ -54,8 +54,8 @@ func (u *ubjson) take(n int) ([]byte, error) {
 	return b, nil
 }
 
-// width returns the size in bytes of a number of type t, or 0 if t is not a numeric type.
-func width(t byte) int {
+// numberWidth returns the size in bytes of a number of type t, or 0 if t is not a numeric type.
+func numberWidth(t byte) int {
 	switch t {
 	case 'i', 'U':
 		return 1
@@ -69,8 +69,8 @@ func width(t byte) int {
 	return 0
 }
 
-// number decodes a number of type t. whole reports whether t is an integer type.
-func number(t byte, b []byte) (f float64, i int64, whole bool) {
+// decodeNumber decodes a number of type t. whole reports whether t is an integer type.
+func decodeNumber(t byte, b []byte) (f float64, i int64, whole bool) {
 	switch t {
 	case 'i':
 		i = int64(int8(b[0]))
@@ -94,12 +94,12 @@ func (u *ubjson) value(t byte, depth int) (any, error) {
 	if u.values--; u.values < 0 || depth > maxDepth {
 		return nil, errors.New("it has more values than bytes, or is nested too deeply")
 	}
-	if w := width(t); w > 0 {
+	if w := numberWidth(t); w > 0 {
 		b, err := u.take(w)
 		if err != nil {
 			return nil, err
 		}
-		if f, i, whole := number(t, b); !whole {
+		if f, i, whole := decodeNumber(t, b); !whole {
 			return f, nil
 		} else {
 			return i, nil
@@ -126,11 +126,11 @@ func (u *ubjson) value(t byte, depth int) (any, error) {
 }
 
 func (u *ubjson) length() (int, error) {
-	t, err := u.letter()
+	t, err := u.readMarker()
 	if err != nil {
 		return 0, err
 	}
-	w := width(t)
+	w := numberWidth(t)
 	if w == 0 || t == 'd' || t == 'D' {
 		return 0, fmt.Errorf("invalid type %q for a length", t)
 	}
@@ -138,7 +138,7 @@ func (u *ubjson) length() (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if _, n, _ := number(t, b); n >= 0 && n <= int64(len(u.b)) {
+	if _, n, _ := decodeNumber(t, b); n >= 0 && n <= int64(len(u.b)) {
 		return int(n), nil
 	}
 	return 0, errShort
@@ -153,9 +153,9 @@ func (u *ubjson) text() (string, error) {
 	return string(b), err
 }
 
-// start reads the optional header of an array or object. t is the element type, or 0 if each element has its own. count
+// readContainerHeader reads the optional header of an array or object. t is the element type, or 0 if each element has its own. count
 // is the number of elements, or -1 if an end marker follows them.
-func (u *ubjson) start() (t byte, count int, err error) {
+func (u *ubjson) readContainerHeader() (t byte, count int, err error) {
 	if len(u.b) > 1 && u.b[0] == '$' {
 		t, u.b = u.b[1], u.b[2:]
 	}
@@ -170,8 +170,8 @@ func (u *ubjson) start() (t byte, count int, err error) {
 	return 0, -1, nil
 }
 
-// ended reports whether a container ends before element i. If the container has no count, it consumes the end marker.
-func (u *ubjson) ended(count, i int, end byte) bool {
+// atContainerEnd reports whether a container ends before element i. If the container has no count, it consumes the end marker.
+func (u *ubjson) atContainerEnd(count, i int, end byte) bool {
 	if count >= 0 {
 		return i >= count
 	}
@@ -183,23 +183,23 @@ func (u *ubjson) ended(count, i int, end byte) bool {
 }
 
 func (u *ubjson) array(depth int) (any, error) {
-	t, count, err := u.start()
+	t, count, err := u.readContainerHeader()
 	if err != nil {
 		return nil, err
 	}
-	if w := width(t); w > 0 && t != 'L' {
+	if w := numberWidth(t); w > 0 && t != 'L' {
 		b, err := u.take(w * count)
 		if err != nil {
 			return nil, err
 		}
 		out := make([]float64, count)
 		for i := range out {
-			out[i], _, _ = number(t, b[i*w:])
+			out[i], _, _ = decodeNumber(t, b[i*w:])
 		}
 		return out, nil
 	}
 	all := []any{}
-	for i := 0; !u.ended(count, i, ']'); i++ {
+	for i := 0; !u.atContainerEnd(count, i, ']'); i++ {
 		v, err := u.next(t, depth)
 		if err != nil {
 			return nil, err
@@ -210,12 +210,12 @@ func (u *ubjson) array(depth int) (any, error) {
 }
 
 func (u *ubjson) object(depth int) (any, error) {
-	t, count, err := u.start()
+	t, count, err := u.readContainerHeader()
 	if err != nil {
 		return nil, err
 	}
 	all := map[string]any{}
-	for i := 0; !u.ended(count, i, '}'); i++ {
+	for i := 0; !u.atContainerEnd(count, i, '}'); i++ {
 		key, err := u.text()
 		if err != nil {
 			return nil, err
@@ -229,7 +229,7 @@ func (u *ubjson) object(depth int) (any, error) {
 
 func (u *ubjson) next(t byte, depth int) (v any, err error) {
 	if t == 0 {
-		if t, err = u.letter(); err != nil {
+		if t, err = u.readMarker(); err != nil {
 			return nil, err
 		}
 	}

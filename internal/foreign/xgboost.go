@@ -27,7 +27,7 @@ func readXGBoost(data []byte) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	learner := dig(whole, "learner")
+	learner := jsonField(whole, "learner")
 	if learner.v == nil {
 		return nil, errors.New("this JSON is not an XGBoost model: write booster.save_model('model.json')")
 	}
@@ -41,11 +41,11 @@ func readXGBoost(data []byte) (*Model, error) {
 	}
 	r := &xgboostReader{trees: &forest.Trees{Narrow: true}, drop: drop}
 	m := &Model{Maker: "XGBoost"}
-	if v := dig(whole, "version").numbers(); len(v) > 0 {
+	if v := jsonField(whole, "version").numbers(); len(v) > 0 {
 		m.Maker += " " + strings.Trim(strings.ReplaceAll(fmt.Sprint(v), " ", "."), "[]")
 	}
 	param := learner.at("learner_model_param")
-	outputs := max(1, param.at("num_class").whole(), param.at("num_target").whole())
+	outputs := max(1, param.at("num_class").nonNegativeInt(), param.at("num_target").nonNegativeInt())
 	if outputs > forest.MaxOutputs {
 		return nil, fmt.Errorf("the model has %d outputs, and the limit is %d", outputs, forest.MaxOutputs)
 	}
@@ -54,7 +54,7 @@ func readXGBoost(data []byte) (*Model, error) {
 	if r.trees.Base, err = xgboostObjective(m, t, learner.at("objective").at("name").text(), param.at("base_score")); err != nil {
 		return nil, err
 	}
-	if err := r.read(booster.at("model"), outputs, bestOf(learner.at("attributes"))); err != nil {
+	if err := r.read(booster.at("model"), outputs, bestRoundCount(learner.at("attributes"))); err != nil {
 		return nil, err
 	}
 	if t.forest, err = forest.New(r.trees); err != nil {
@@ -64,8 +64,8 @@ func readXGBoost(data []byte) (*Model, error) {
 		return nil, err
 	}
 	m.keepFormer("f")
-	m.Numbered = len(m.Inputs) > 0 && numbered(m.Inputs, "f")
-	for len(m.Inputs) < min(forest.MaxColumns, param.at("num_feature").whole()) {
+	m.Numbered = len(m.Inputs) > 0 && hasNumberedInputs(m.Inputs, "f")
+	for len(m.Inputs) < min(forest.MaxColumns, param.at("num_feature").nonNegativeInt()) {
 		m.Inputs = append(m.Inputs, Input{})
 	}
 	cats := booster.at("model").at("cats")
@@ -77,9 +77,9 @@ func readXGBoost(data []byte) (*Model, error) {
 }
 
 // exactIDs rereads the integer categories that are too large for a float64 to hold exactly.
-func exactIDs(m *Model, cats value, data []byte) {
+func exactIDs(m *Model, cats jsonValue, data []byte) {
 	isLarge := func(enc any) bool {
-		return slices.ContainsFunc(dig(enc, "values").numbers(), func(v float64) bool { return math.Abs(v) >= 1<<53 })
+		return slices.ContainsFunc(jsonField(enc, "values").numbers(), func(v float64) bool { return math.Abs(v) >= 1<<53 })
 	}
 	all := cats.at("enc").list()
 	if !slices.ContainsFunc(all, isLarge) {
@@ -90,14 +90,14 @@ func exactIDs(m *Model, cats value, data []byte) {
 	d := json.NewDecoder(bytes.NewReader(standardJSON(data)))
 	d.UseNumber()
 	if d.Decode(&whole) == nil {
-		booster := dig(whole, "learner").at("gradient_booster")
+		booster := jsonField(whole, "learner").at("gradient_booster")
 		if inner := booster.at("gbtree"); inner.v != nil {
 			booster = inner
 		}
 		exact = booster.at("model").at("cats").at("enc").list()
 	}
 	for i := range min(len(all), len(exact), len(m.Inputs)) {
-		if ids := dig(exact[i], "values").list(); isLarge(all[i]) && len(ids) > 0 {
+		if ids := jsonField(exact[i], "values").list(); isLarge(all[i]) && len(ids) > 0 {
 			m.Inputs[i].Categories = nil
 			for _, id := range ids {
 				m.Inputs[i].Categories = append(m.Inputs[i].Categories, fmt.Sprint(id))
@@ -136,18 +136,18 @@ func standardJSON(data []byte) []byte {
 	return out
 }
 
-// bestOf returns the number of boosting rounds to use for predictions, or 0 for all. A model from the scikit-learn API
+// bestRoundCount returns the number of boosting rounds to use for predictions, or 0 for all. A model from the scikit-learn API
 // that stopped early uses the rounds up to its best one. A plain Booster uses all.
-func bestOf(attributes value) int {
+func bestRoundCount(attributes jsonValue) int {
 	if attributes.at("scikit_learn").v == nil || attributes.at("best_iteration").v == nil {
 		return 0
 	}
-	return attributes.at("best_iteration").whole() + 1
+	return attributes.at("best_iteration").nonNegativeInt() + 1
 }
 
 // xgboostObjective sets the kind of prediction and the link function from the objective, and returns the initial value
 // of each sum. base_score is on the scale of predictions, so it is converted with the link function.
-func xgboostObjective(m *Model, t *treeModel, name string, score value) ([]float64, error) {
+func xgboostObjective(m *Model, t *treeModel, name string, score jsonValue) ([]float64, error) {
 	var scores []float64
 	for _, s := range strings.Split(strings.Trim(score.text(), "[]"), ",") {
 		v, err := strconv.ParseFloat(strings.TrimSpace(s), 64)
@@ -185,18 +185,18 @@ func xgboostObjective(m *Model, t *treeModel, name string, score value) ([]float
 
 // xgboostInputs sets the names of the inputs and their category values. Files contain category values since XGBoost
 // 3.1.
-func xgboostInputs(m *Model, learner, cats value) error {
+func xgboostInputs(m *Model, learner, cats jsonValue) error {
 	names, types := learner.at("feature_names").list(), learner.at("feature_types").list()
 	for i, n := range names {
-		in := Input{Name: value{n}.text()}
-		in.Categorical = i < len(types) && value{types[i]}.text() == "c"
+		in := Input{Name: jsonValue{n}.text()}
+		in.Categorical = i < len(types) && jsonValue{types[i]}.text() == "c"
 		m.Inputs = append(m.Inputs, in)
 	}
 	for i, enc := range cats.at("enc").list() {
 		if i >= len(m.Inputs) {
 			break
 		}
-		texts, err := categoriesOf(value{enc})
+		texts, err := categoriesOf(jsonValue{enc})
 		if err != nil {
 			return fmt.Errorf("categories of column %d: %w", i, err)
 		}
@@ -209,7 +209,7 @@ func xgboostInputs(m *Model, learner, cats value) error {
 
 // categoriesOf reads the categories of one column, which are stored either as concatenated texts with offsets or as
 // numbers.
-func categoriesOf(enc value) ([]string, error) {
+func categoriesOf(enc jsonValue) ([]string, error) {
 	offsets, values := enc.at("offsets").numbers(), enc.at("values").numbers()
 	var texts []string
 	if len(offsets) == 0 {
@@ -242,12 +242,12 @@ type xgboostReader struct {
 	drop  []float64 // weight of each tree in a dart model; empty for gbtree
 }
 
-func (r *xgboostReader) read(model value, outputs, rounds int) error {
+func (r *xgboostReader) read(model jsonValue, outputs, rounds int) error {
 	trees, info := model.at("trees").list(), model.at("tree_info").numbers()
 	if len(info) != len(trees) || len(r.drop) != 0 && len(r.drop) != len(trees) {
 		return fmt.Errorf("the model has %d trees, but tree_info describes %d", len(trees), len(info))
 	}
-	if perRound := outputs * max(1, model.at("gbtree_model_param").at("num_parallel_tree").whole()); rounds > 0 && rounds < len(trees)/perRound {
+	if perRound := outputs * max(1, model.at("gbtree_model_param").at("num_parallel_tree").nonNegativeInt()); rounds > 0 && rounds < len(trees)/perRound {
 		trees = trees[:rounds*perRound]
 	}
 	for k, t := range trees {
@@ -255,14 +255,14 @@ func (r *xgboostReader) read(model value, outputs, rounds int) error {
 		if len(r.drop) > 0 {
 			factor = r.drop[k]
 		}
-		if err := r.tree(value{t}, int32(info[k]), factor); err != nil {
+		if err := r.tree(jsonValue{t}, int32(info[k]), factor); err != nil {
 			return fmt.Errorf("tree %d: %w", k, err)
 		}
 	}
 	return nil
 }
 
-func (r *xgboostReader) tree(t value, output int32, factor float64) error {
+func (r *xgboostReader) tree(t jsonValue, output int32, factor float64) error {
 	left, right := t.at("left_children").numbers(), t.at("right_children").numbers()
 	columns, splits, missing := t.at("split_indices").numbers(), t.at("split_conditions").numbers(), t.at("default_left").numbers()
 	kinds := t.at("split_type").numbers()
@@ -270,7 +270,7 @@ func (r *xgboostReader) tree(t value, output int32, factor float64) error {
 	if n == 0 || len(right) != n || len(columns) != n || len(splits) != n || len(missing) != n || len(kinds) != 0 && len(kinds) != n {
 		return errors.New("its lists have different lengths")
 	}
-	if t.at("tree_param").at("size_leaf_vector").whole() > 1 {
+	if t.at("tree_param").at("size_leaf_vector").nonNegativeInt() > 1 {
 		return errors.New("its leaves hold several numbers: train with multi_strategy='one_output_per_tree'")
 	}
 	sets, err := r.categories(t)
@@ -302,7 +302,7 @@ func (r *xgboostReader) tree(t value, output int32, factor float64) error {
 }
 
 // categories adds the category sets of a tree to r.trees.Sets, and returns the index of each node's set.
-func (r *xgboostReader) categories(t value) (map[int]int, error) {
+func (r *xgboostReader) categories(t jsonValue) (map[int]int, error) {
 	const most = 1 << 24 // XGBoost's own limit on category codes
 	all, nodes := t.at("categories").numbers(), t.at("categories_nodes").numbers()
 	starts, sizes := t.at("categories_segments").numbers(), t.at("categories_sizes").numbers()
@@ -336,23 +336,23 @@ func (r *xgboostReader) categories(t value) (map[int]int, error) {
 	return sets, nil
 }
 
-// value is a part of a decoded JSON document. Its methods return zero values for parts that are missing or have another
+// jsonValue is a part of a decoded JSON document. Its methods return zero values for parts that are missing or have another
 // type.
-type value struct{ v any }
+type jsonValue struct{ v any }
 
-func dig(v any, key string) value { return value{v}.at(key) }
+func jsonField(v any, key string) jsonValue { return jsonValue{v}.at(key) }
 
-func (v value) at(key string) value {
+func (v jsonValue) at(key string) jsonValue {
 	m, _ := v.v.(map[string]any)
-	return value{m[key]}
+	return jsonValue{m[key]}
 }
 
-func (v value) list() []any { l, _ := v.v.([]any); return l }
+func (v jsonValue) list() []any { l, _ := v.v.([]any); return l }
 
-func (v value) text() string { s, _ := v.v.(string); return s }
+func (v jsonValue) text() string { s, _ := v.v.(string); return s }
 
-// whole returns a non-negative integer, which XGBoost usually writes as a string.
-func (v value) whole() int {
+// nonNegativeInt returns a non-negative integer, which XGBoost usually writes as a string.
+func (v jsonValue) nonNegativeInt() int {
 	switch x := v.v.(type) {
 	case string:
 		n, _ := strconv.Atoi(x)
@@ -367,7 +367,7 @@ func (v value) whole() int {
 
 // numbers returns a list of numbers or booleans as floats, with NaN for null. It returns nil if an element has another
 // type. Callers detect that when they compare the lengths of lists.
-func (v value) numbers() []float64 {
+func (v jsonValue) numbers() []float64 {
 	if all, ok := v.v.([]float64); ok {
 		return all
 	}

@@ -22,10 +22,10 @@ const (
 	goPercent = 100
 )
 
-// percent returns by how much a live heap may grow before the next collection, as a value of GOGC. scanned is the part
+// gcPercent returns by how much a live heap may grow before the next collection, as a value of GOGC. scanned is the part
 // of the heap that the collector has to read. Go applies the percentage to goroutine stacks too, and with hundreds of
 // jobs these are as large as the heap.
-func percent(live, scanned, stacks uint64) int {
+func gcPercent(live, scanned, stacks uint64) int {
 	headroom := max(minHeadroom, min(live/2, 2*scanned))
 	if headroom >= live+stacks {
 		return goPercent
@@ -49,7 +49,7 @@ func adjustAfterCollection(current int) {
 	runtime.AddCleanup(new(*byte), func(current int) {
 		samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}, {Name: "/gc/scan/stack:bytes"}}
 		metrics.Read(samples)
-		next := percent(samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64())
+		next := gcPercent(samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64())
 		if next != current { // SetGCPercent stops the world, so call it only for a change
 			debug.SetGCPercent(next)
 		}

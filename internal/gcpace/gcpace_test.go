@@ -21,11 +21,11 @@ func TestPercent(t *testing.T) {
 		{"tables and many goroutines", 1000 * mb, 150 * mb, 30},
 		{"a huge table", 100_000 * mb, 20 * mb, 10},
 	} {
-		if got := percent(c.live, c.scanned, 0); got != c.want {
+		if got := gcPercent(c.live, c.scanned, 0); got != c.want {
 			t.Errorf("%s: %d, want %d", c.heap, got, c.want)
 		}
 	}
-	if got := percent(60*mb, 80*mb, 40*mb); got != 30 {
+	if got := gcPercent(60*mb, 80*mb, 40*mb); got != 30 {
 		t.Errorf("with many stacks: %d, want 30, by which the heap grows by half", got)
 	}
 }

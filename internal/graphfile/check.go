@@ -18,13 +18,13 @@ const (
 	maxList   = 4096    // maximum length of the lists of inputs, tables and parameters
 )
 
-// members validates the fields of the manifest, without reference to the graph.
-func (r *reader) members(m *Manifest) error {
+// checkManifestFields validates the fields of the manifest, without reference to the graph.
+func (r *reader) checkManifestFields(m *Manifest) error {
 	bad := func(what string, args ...any) error {
-		return r.bad("export the model again with tidemill.keras.export", "manifest: "+what, args...)
+		return r.inputError("export the model again with tidemill.keras.export", "manifest: "+what, args...)
 	}
 	if len(m.Inputs) > maxList || len(m.Tables) > maxList || len(m.Parameters) > maxList {
-		return r.bad("use fewer, larger layers", "manifest: more than %d inputs, tables or parameters", maxList)
+		return r.inputError("use fewer, larger layers", "manifest: more than %d inputs, tables or parameters", maxList)
 	}
 	names := map[string]bool{}
 	take := func(kind, name string) error {
@@ -56,7 +56,7 @@ func (r *reader) members(m *Manifest) error {
 		if err := take("parameter", p.Name); err != nil {
 			return err
 		}
-		if _, ok := product(p.Shape); !ok || len(p.Shape) > maxRank {
+		if _, ok := elementCount(p.Shape); !ok || len(p.Shape) > maxRank {
 			return bad("parameter %q has shape %v", p.Name, p.Shape)
 		}
 		switch {
@@ -105,12 +105,12 @@ func (r *reader) members(m *Manifest) error {
 // input validates one input. dims holds the dimension of each table, by name.
 func (r *reader) input(in *Input, dims map[string]int) error {
 	bad := func(what string, args ...any) error {
-		return r.bad("export the model again with tidemill.keras.export", "manifest: input %.200q: "+what, append([]any{in.Tensor}, args...)...)
+		return r.inputError("export the model again with tidemill.keras.export", "manifest: input %.200q: "+what, append([]any{in.Tensor}, args...)...)
 	}
 	if len(in.Shape) < 1 || len(in.Shape) > maxRank || in.Shape[0] != -1 {
 		return bad("shape %v does not begin with -1, the batch", in.Shape)
 	}
-	values, ok := product(in.Shape[1:])
+	values, ok := elementCount(in.Shape[1:])
 	if !ok {
 		return bad("shape %v", in.Shape)
 	}
@@ -149,11 +149,11 @@ func (r *reader) input(in *Input, dims map[string]int) error {
 	return nil
 }
 
-// join checks that the manifest matches the graph, and records which inputs and parameters the prediction depends on.
-func (r *reader) join(f *File, g *graph) error {
+// matchManifestToGraph checks that the manifest matches the graph, and records which inputs and parameters the prediction depends on.
+func (r *reader) matchManifestToGraph(f *File, g *graph) error {
 	m := &f.Manifest
 	bad := func(what string, args ...any) error {
-		return r.bad("export the model again with tidemill.keras.export", what, args...)
+		return r.inputError("export the model again with tidemill.keras.export", what, args...)
 	}
 	claimed := map[int]string{}
 	claim := func(what, tensor string, shape []int, dtype uint64) (int, error) {
@@ -172,7 +172,7 @@ func (r *reader) join(f *File, g *graph) error {
 		if got != dtype {
 			return 0, bad("%s is fed to node %q, which takes %s instead of %s", what, n.name, typeName(got), typeName(dtype))
 		}
-		if s := n.attrs["shape"]; !s.known || !same(s.shape, shape) {
+		if s := n.attrs["shape"]; !s.known || !shapesEqual(s.shape, shape) {
 			return 0, bad("%s has shape %v, and node %q takes %v", what, shape, n.name, []int64(s.shape))
 		}
 		return at, nil
@@ -242,7 +242,7 @@ func (r *reader) join(f *File, g *graph) error {
 		if err != nil {
 			return err
 		}
-		if g.needs(at)[parameters[i]] {
+		if g.dependencies(at)[parameters[i]] {
 			return bad("the contribution to moving statistic %q depends on the statistic", p.Name)
 		}
 	}
@@ -254,7 +254,7 @@ func (r *reader) join(f *File, g *graph) error {
 	if err != nil {
 		return err
 	}
-	forward, scored := g.needs(prediction), g.needs(loss)
+	forward, scored := g.dependencies(prediction), g.dependencies(loss)
 	f.Forward, f.ForwardParameters = make([]bool, len(inputs)), make([]bool, len(parameters))
 	for i, at := range inputs {
 		kind := m.Inputs[i].Kind
@@ -272,8 +272,8 @@ func (r *reader) join(f *File, g *graph) error {
 	return nil
 }
 
-// same reports whether a placeholder's shape equals the shape in the manifest.
-func same(s shape, want []int) bool {
+// shapesEqual reports whether a placeholder's shape equals the shape in the manifest.
+func shapesEqual(s shape, want []int) bool {
 	if len(s) != len(want) {
 		return false
 	}

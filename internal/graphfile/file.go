@@ -27,8 +27,8 @@ const (
 	entryParameters = "parameters.bin"
 )
 
-// Known reports whether data begins like a graph file: a ZIP archive whose first entry is the manifest.
-func Known(data []byte) bool {
+// HasHeader reports whether data begins like a graph file: a ZIP archive whose first entry is the manifest.
+func HasHeader(data []byte) bool {
 	return bytes.HasPrefix(data, []byte("PK\x03\x04")) && bytes.Contains(data[:min(len(data), 100)], []byte(entryManifest))
 }
 
@@ -47,7 +47,7 @@ type File struct {
 // reader validates one file. name identifies the file in errors.
 type reader struct{ name string }
 
-func (r *reader) bad(remedy, what string, args ...any) error {
+func (r *reader) inputError(remedy, what string, args ...any) error {
 	return &tidemill.InputError{Place: tidemill.Place{File: r.name}, What: fmt.Sprintf(what, args...), Remedy: remedy}
 }
 
@@ -63,10 +63,10 @@ func Decode(data []byte, name string) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := r.parts(m, parts); err != nil {
+	if err := r.verifyEntries(m, parts); err != nil {
 		return nil, err
 	}
-	if err := r.members(m); err != nil {
+	if err := r.checkManifestFields(m); err != nil {
 		return nil, err
 	}
 	g, err := r.graph(parts[entryGraph])
@@ -74,10 +74,10 @@ func Decode(data []byte, name string) (*File, error) {
 		return nil, err
 	}
 	f := &File{Manifest: *m, GraphDef: parts[entryGraph]}
-	if err := r.join(f, g); err != nil {
+	if err := r.matchManifestToGraph(f, g); err != nil {
 		return nil, err
 	}
-	if f.Initial, err = r.initial(m, parts[entryParameters]); err != nil {
+	if f.Initial, err = r.readInitialValues(m, parts[entryParameters]); err != nil {
 		return nil, err
 	}
 	sum := sha256.Sum256(data)
@@ -89,21 +89,21 @@ func Decode(data []byte, name string) (*File, error) {
 func (r *reader) entries(data []byte) (map[string][]byte, error) {
 	const export = "make one with tidemill.keras.export(model, path)"
 	if len(data) > MaxBytes {
-		return nil, r.bad("use smaller dense layers", "the file has %d bytes, more than %d MiB", len(data), MaxBytes>>20)
+		return nil, r.inputError("use smaller dense layers", "the file has %d bytes, more than %d MiB", len(data), MaxBytes>>20)
 	}
 	z, err := zip.NewReader(bytes.NewReader(data), int64(len(data)))
 	if err != nil {
 		switch {
 		case len(data) == 0:
-			return nil, r.bad(export, "the file is empty")
+			return nil, r.inputError(export, "the file is empty")
 		case bytes.HasPrefix(data, []byte("\x89HDF")):
-			return nil, r.bad(export, "this is an HDF5 file of weights or an old Keras model, not a graph file")
+			return nil, r.inputError(export, "this is an HDF5 file of weights or an old Keras model, not a graph file")
 		case bytes.HasPrefix(data, []byte("PK\x03\x04")):
-			return nil, r.bad(export, "the file is cut off or damaged")
+			return nil, r.inputError(export, "the file is cut off or damaged")
 		case data[0] == 0x0a || data[0] == 0x08:
-			return nil, r.bad(export, "this may be a SavedModel, a GraphDef or an ONNX model, not a graph file")
+			return nil, r.inputError(export, "this may be a SavedModel, a GraphDef or an ONNX model, not a graph file")
 		}
-		return nil, r.bad(export, "this is not a graph file")
+		return nil, r.inputError(export, "this is not a graph file")
 	}
 	parts := map[string][]byte{}
 	var total uint64
@@ -111,34 +111,34 @@ func (r *reader) entries(data []byte) (map[string][]byte, error) {
 		switch e.Name {
 		case entryManifest, entryGraph, entryParameters:
 		case "model.weights.h5", "config.json", "metadata.json":
-			return nil, r.bad(export, "this is a .keras file, which holds layers and weights but no graph")
+			return nil, r.inputError(export, "this is a .keras file, which holds layers and weights but no graph")
 		case "saved_model.pb":
-			return nil, r.bad(export, "this is a SavedModel, not a graph file")
+			return nil, r.inputError(export, "this is a SavedModel, not a graph file")
 		default:
 			if strings.HasSuffix(e.Name, "/saved_model.pb") {
-				return nil, r.bad(export, "this is a SavedModel, not a graph file")
+				return nil, r.inputError(export, "this is a SavedModel, not a graph file")
 			}
-			return nil, r.bad(export, "entry %.100q of the archive does not belong to a graph file", e.Name)
+			return nil, r.inputError(export, "entry %.100q of the archive does not belong to a graph file", e.Name)
 		}
 		if _, twice := parts[e.Name]; twice {
-			return nil, r.bad(export, "entry %s appears twice in the archive", e.Name)
+			return nil, r.inputError(export, "entry %s appears twice in the archive", e.Name)
 		}
 		if e.Method != zip.Store || e.Flags&1 != 0 || e.UncompressedSize64 != e.CompressedSize64 {
-			return nil, r.bad("export the model again, and do not repack the archive", "entry %s is compressed or encrypted", e.Name)
+			return nil, r.inputError("export the model again, and do not repack the archive", "entry %s is compressed or encrypted", e.Name)
 		}
 		if total += e.UncompressedSize64; total > uint64(len(data)) || e.UncompressedSize64 > uint64(len(data)) {
-			return nil, r.bad(export, "the archive's entries overlap")
+			return nil, r.inputError(export, "the archive's entries overlap")
 		}
 		if e.Name == entryManifest && e.UncompressedSize64 > maxManifest {
-			return nil, r.bad(export, "manifest.json has more than %d MiB", maxManifest>>20)
+			return nil, r.inputError(export, "manifest.json has more than %d MiB", maxManifest>>20)
 		}
 		if parts[e.Name], err = read(e); err != nil {
-			return nil, r.bad("export the model again, or copy the file again", "entry %s is damaged: %v", e.Name, err)
+			return nil, r.inputError("export the model again, or copy the file again", "entry %s is damaged: %v", e.Name, err)
 		}
 	}
 	for _, name := range []string{entryManifest, entryGraph} {
 		if _, ok := parts[name]; !ok {
-			return nil, r.bad(export, "the archive has no %s", name)
+			return nil, r.inputError(export, "the archive has no %s", name)
 		}
 	}
 	return parts, nil
@@ -164,59 +164,59 @@ func read(e *zip.File) ([]byte, error) {
 	return b, nil
 }
 
-// parts checks the other entries of the archive against the sizes and hashes in the manifest.
-func (r *reader) parts(m *Manifest, parts map[string][]byte) error {
+// verifyEntries checks the other entries of the archive against the sizes and hashes in the manifest.
+func (r *reader) verifyEntries(m *Manifest, parts map[string][]byte) error {
 	listed := map[string]bool{}
 	for _, p := range m.Parts {
 		b, ok := parts[p.Name]
 		if !ok || p.Name == entryManifest || listed[p.Name] {
-			return r.bad("export the model again", "the manifest lists a part %.100q that is missing, or lists it twice", p.Name)
+			return r.inputError("export the model again", "the manifest lists a part %.100q that is missing, or lists it twice", p.Name)
 		}
 		listed[p.Name] = true
 		sum := sha256.Sum256(b)
 		if got := hex.EncodeToString(sum[:]); got != p.SHA256 || int64(len(b)) != p.Bytes {
-			return r.bad("the file was changed after its export: export the model again", "part %s has SHA-256 %s and %d bytes, and the manifest says %.64s and %d", p.Name, got, len(b), p.SHA256, p.Bytes)
+			return r.inputError("the file was changed after its export: export the model again", "part %s has SHA-256 %s and %d bytes, and the manifest says %.64s and %d", p.Name, got, len(b), p.SHA256, p.Bytes)
 		}
 	}
 	for name := range parts {
 		if name != entryManifest && !listed[name] {
-			return r.bad("export the model again", "the manifest does not list part %s", name)
+			return r.inputError("export the model again", "the manifest does not list part %s", name)
 		}
 	}
 	if (len(m.Parameters) > 0) != listed[entryParameters] {
-		return r.bad("export the model again", "the manifest has %d parameters, which does not match the presence of part %s (%t)", len(m.Parameters), entryParameters, listed[entryParameters])
+		return r.inputError("export the model again", "the manifest has %d parameters, which does not match the presence of part %s (%t)", len(m.Parameters), entryParameters, listed[entryParameters])
 	}
 	return nil
 }
 
-// initial reads the initial values of the parameters.
-func (r *reader) initial(m *Manifest, data []byte) ([][]float32, error) {
+// readInitialValues reads the initial values of the parameters.
+func (r *reader) readInitialValues(m *Manifest, data []byte) ([][]float32, error) {
 	values := make([][]float32, len(m.Parameters))
 	for i := range m.Parameters {
 		p := &m.Parameters[i]
-		n, _ := product(p.Shape)
+		n, _ := elementCount(p.Shape)
 		if int64(len(data)) < 4*n {
-			return nil, r.bad("export the model again", "part %s ends within parameter %q of shape %v", entryParameters, p.Name, p.Shape)
+			return nil, r.inputError("export the model again", "part %s ends within parameter %q of shape %v", entryParameters, p.Name, p.Shape)
 		}
 		v := make([]float32, n)
 		for k := range v {
 			x := math.Float32frombits(binary.LittleEndian.Uint32(data[4*k:]))
 			if math.IsNaN(float64(x)) || math.IsInf(float64(x), 0) {
-				return nil, r.bad("rebuild the model, or load finite weights, and export it again", "parameter %q has the initial value %v at position %d", p.Name, x, k)
+				return nil, r.inputError("rebuild the model, or load finite weights, and export it again", "parameter %q has the initial value %v at position %d", p.Name, x, k)
 			}
 			v[k] = x
 		}
 		values[i], data = v, data[4*n:]
 	}
 	if len(data) > 0 {
-		return nil, r.bad("export the model again", "part %s has %d bytes more than the parameters take", entryParameters, len(data))
+		return nil, r.inputError("export the model again", "part %s has %d bytes more than the parameters take", entryParameters, len(data))
 	}
 	return values, nil
 }
 
-// product returns the number of values in a tensor of the given shape. It returns false if a dimension is below 1 or
+// elementCount returns the number of values in a tensor of the given shape. It returns false if a dimension is below 1 or
 // the number exceeds maxTensor.
-func product(shape []int) (int64, bool) {
+func elementCount(shape []int) (int64, bool) {
 	n := int64(1)
 	for _, d := range shape {
 		if d < 1 || n > maxTensor/int64(d) {

@@ -12,8 +12,8 @@ type graph struct {
 	order  []int // node indexes in topological order: each node comes after its inputs
 }
 
-// refusalOf returns the reason why op is not allowed, and the remedy.
-func refusalOf(op string) (what, remedy string) {
+// whyOpRefused returns the reason why op is not allowed, and the remedy.
+func whyOpRefused(op string) (what, remedy string) {
 	for _, r := range ops().refused {
 		for _, part := range r.parts {
 			if strings.Contains(op, part) {
@@ -55,45 +55,45 @@ func (r *reader) graph(data []byte) (*graph, error) {
 		return f.unexpected()
 	})
 	if err != nil {
-		return nil, r.bad(again, "graph.pb: %v", err)
+		return nil, r.inputError(again, "graph.pb: %v", err)
 	}
 	var constants int64
 	for i, n := range g.nodes {
 		if !goodName(n.name) {
-			return nil, r.bad(again, "node %.200q has a name that TensorFlow does not accept", n.name)
+			return nil, r.inputError(again, "node %.200q has a name that TensorFlow does not accept", n.name)
 		}
 		if _, twice := g.byName[n.name]; twice {
-			return nil, r.bad(again, "two nodes are called %q", n.name)
+			return nil, r.inputError(again, "two nodes are called %q", n.name)
 		}
 		g.byName[n.name] = i
 		sig, ok := ops().allowed[n.op]
 		if !ok {
-			what, remedy := refusalOf(n.op)
-			return nil, r.bad(remedy, "node %q: %s", n.name, what)
+			what, remedy := whyOpRefused(n.op)
+			return nil, r.inputError(remedy, "node %q: %s", n.name, what)
 		}
 		if err := n.checkAttrs(&sig); err != nil {
-			return nil, r.bad(again, "node %q (%s): %v", n.name, n.op, err)
+			return nil, r.inputError(again, "node %q (%s): %v", n.name, n.op, err)
 		}
-		if n.outputs, err = n.expand(sig.out); err != nil {
-			return nil, r.bad(again, "node %q (%s): %v", n.name, n.op, err)
+		if n.outputs, err = n.resolveArgTypes(sig.out); err != nil {
+			return nil, r.inputError(again, "node %q (%s): %v", n.name, n.op, err)
 		}
 		if n.op == "Const" {
 			c := n.attrs["value"].value
 			if c.dtype != uint64(n.attrs["dtype"].int) {
-				return nil, r.bad(again, "node %q (Const) is declared as %s but holds %s", n.name, typeName(uint64(n.attrs["dtype"].int)), typeName(c.dtype))
+				return nil, r.inputError(again, "node %q (Const) is declared as %s but holds %s", n.name, typeName(uint64(n.attrs["dtype"].int)), typeName(c.dtype))
 			}
 			if constants += c.bytes; constants > maxConstants {
-				return nil, r.bad("make the large constants trainable, so that they become parameters", "the graph's constants take more than %d MiB", maxConstants>>20)
+				return nil, r.inputError("make the large constants trainable, so that they become parameters", "the graph's constants take more than %d MiB", maxConstants>>20)
 			}
 		}
 	}
 	for _, n := range g.nodes {
 		if err := g.resolve(n); err != nil {
-			return nil, r.bad(again, "node %q (%s): %v", n.name, n.op, err)
+			return nil, r.inputError(again, "node %q (%s): %v", n.name, n.op, err)
 		}
 	}
 	if at := g.sort(); at != nil {
-		return nil, r.bad("graphs with loops are not supported: give recurrent layers unroll=True", "node %q (%s) depends on itself", at.name, at.op)
+		return nil, r.inputError("graphs with loops are not supported: give recurrent layers unroll=True", "node %q (%s) depends on itself", at.name, at.op)
 	}
 	return g, nil
 }
@@ -101,7 +101,7 @@ func (r *reader) graph(data []byte) (*graph, error) {
 // resolve finds the nodes that supply the inputs of n, and checks that their types match.
 func (g *graph) resolve(n *node) error {
 	sig := ops().allowed[n.op]
-	want, err := n.expand(sig.in)
+	want, err := n.resolveArgTypes(sig.in)
 	if err != nil {
 		return err
 	}
@@ -186,8 +186,8 @@ func (g *graph) tensor(name string) (at int, dtype uint64, err error) {
 	return at, g.nodes[at].outputs[k], nil
 }
 
-// needs reports, for each node of the graph, whether the given node depends on it. The given node itself is included.
-func (g *graph) needs(at int) []bool {
+// dependencies reports, for each node of the graph, whether the given node depends on it. The given node itself is included.
+func (g *graph) dependencies(at int) []bool {
 	seen := make([]bool, len(g.nodes))
 	seen[at] = true
 	stack := []int{at}

@@ -37,22 +37,22 @@ const (
 
 // A Manifest describes the role of each tensor of a graph.
 type Manifest struct {
-	Format     int         `json:"format"`
-	Name       string      `json:"name"`
-	Made       Made        `json:"made"`
-	Parts      []Part      `json:"parts"`
-	Label      LabelType   `json:"label"`
-	Inputs     []Input     `json:"inputs"`
-	Tables     []Table     `json:"tables"`
-	Parameters []Parameter `json:"parameters"`
-	Prediction Prediction  `json:"prediction"`
-	Loss       string      `json:"loss"` // name of the tensor with the loss of each example, of shape [N]
-	Ops        []string    `json:"ops"`
-	Check      SelfCheck   `json:"check"`
+	Format     int            `json:"format"`
+	Name       string         `json:"name"`
+	Made       WriterVersions `json:"made"`
+	Parts      []Part         `json:"parts"`
+	Label      LabelType      `json:"label"`
+	Inputs     []Input        `json:"inputs"`
+	Tables     []Table        `json:"tables"`
+	Parameters []Parameter    `json:"parameters"`
+	Prediction Prediction     `json:"prediction"`
+	Loss       string         `json:"loss"` // name of the tensor with the loss of each example, of shape [N]
+	Ops        []string       `json:"ops"`
+	Check      SelfCheck      `json:"check"`
 }
 
-// Made holds the versions of the software that wrote a file.
-type Made struct {
+// WriterVersions holds the versions of the software that wrote a file.
+type WriterVersions struct {
 	Tidemill   string `json:"tidemill"`
 	Keras      string `json:"keras"`
 	TensorFlow string `json:"tensorflow"`
@@ -140,22 +140,22 @@ func (r *reader) manifest(data []byte) (*Manifest, error) {
 		Format *int `json:"format"`
 	}
 	if err := json.Unmarshal(data, &format); err != nil {
-		return nil, r.bad("export the model again", "manifest.json is invalid: %v", err)
+		return nil, r.inputError("export the model again", "manifest.json is invalid: %v", err)
 	}
 	switch {
 	case format.Format == nil:
-		return nil, r.bad("export the model again", "manifest.json has no format number")
+		return nil, r.inputError("export the model again", "manifest.json has no format number")
 	case *format.Format != Format:
-		return nil, r.bad("export the model with the Python package of this version", "the file has format %d, and this program reads %d", *format.Format, Format)
+		return nil, r.inputError("export the model with the Python package of this version", "the file has format %d, and this program reads %d", *format.Format, Format)
 	}
 	m := new(Manifest)
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
 	if err := d.Decode(m); err != nil {
-		return nil, r.bad("export the model again", "manifest.json is invalid: %v", err)
+		return nil, r.inputError("export the model again", "manifest.json is invalid: %v", err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, r.bad("export the model again", "extra data follows the object in manifest.json")
+		return nil, r.inputError("export the model again", "extra data follows the object in manifest.json")
 	}
 	return m, nil
 }

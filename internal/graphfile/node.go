@@ -24,7 +24,7 @@ type node struct {
 	name    string
 	op      string
 	inputs  []edge // data inputs, followed by control inputs
-	attrs   map[string]value
+	attrs   map[string]attrValue
 	outputs []uint64 // TensorFlow DataType of each output
 }
 
@@ -35,8 +35,8 @@ type edge struct {
 	name   string // name of the input as written in the GraphDef
 }
 
-// value is the value of an attribute.
-type value struct {
+// attrValue is the value of an attribute.
+type attrValue struct {
 	kind  string
 	int   int64    // value of an attribute of kind int, type or bool
 	types []uint64 // value of an attribute of kind list(type)
@@ -49,7 +49,7 @@ type value struct {
 
 // parseNode reads a NodeDef. Its inputs are not resolved yet.
 func parseNode(b []byte) (*node, error) {
-	n := &node{attrs: map[string]value{}}
+	n := &node{attrs: map[string]attrValue{}}
 	err := fields(b, func(f field) error {
 		d, err := f.data()
 		if err != nil {
@@ -113,8 +113,8 @@ func (n *node) parseAttr(b []byte) error {
 }
 
 // parseValue reads an AttrValue.
-func parseValue(b []byte) (value, error) {
-	var v value
+func parseValue(b []byte) (attrValue, error) {
+	var v attrValue
 	err := fields(b, func(f field) error {
 		if v.kind != "" {
 			return fmt.Errorf("it has two values")
@@ -175,7 +175,7 @@ func parseValue(b []byte) (value, error) {
 }
 
 // parseList reads an AttrValue.ListValue. An empty list is valid for any element type.
-func (v *value) parseList(b []byte) error {
+func (v *attrValue) parseList(b []byte) error {
 	v.kind = "list"
 	return fields(b, func(f field) error {
 		kind := map[int]string{2: "string", 3: "int", 4: "float", 5: "bool", 6: "type", 7: "shape"}[int(f.Number)]
@@ -197,7 +197,7 @@ func (v *value) parseList(b []byte) error {
 		if f.Number == 4 {
 			width = 4
 		}
-		return f.packed(width, maxInputs, func(x uint64) {
+		return f.forEachRepeated(width, maxInputs, func(x uint64) {
 			v.count++
 			if f.Number == 6 {
 				v.types = append(v.types, x)
@@ -218,7 +218,7 @@ func (n *node) checkAttrs(sig *signature) error {
 				return fmt.Errorf("attribute %s is missing", a.name)
 			}
 			if a.kind == "int" || a.kind == "type" {
-				n.attrs[a.name] = value{kind: a.kind, int: a.value}
+				n.attrs[a.name] = attrValue{kind: a.kind, int: a.value}
 			}
 			continue
 		}
@@ -242,7 +242,7 @@ func (n *node) checkAttrs(sig *signature) error {
 var fatal = map[string]string{"GatherV2": "batch_dims"}
 
 // check returns an error if v is not a valid value for attribute a.
-func (a *attribute) check(v value) error {
+func (a *attribute) check(v attrValue) error {
 	list := strings.HasPrefix(a.kind, "list(")
 	switch {
 	case v.kind != a.kind && !(list && v.kind == "list"):
@@ -264,8 +264,8 @@ func (a *attribute) check(v value) error {
 	return nil
 }
 
-// expand returns the type of each of args, resolved with n's attributes.
-func (n *node) expand(args []arg) ([]uint64, error) {
+// resolveArgTypes returns the type of each of args, resolved with n's attributes.
+func (n *node) resolveArgTypes(args []arg) ([]uint64, error) {
 	var out []uint64
 	for _, a := range args {
 		switch {

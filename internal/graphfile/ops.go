@@ -17,7 +17,7 @@ var ops = sync.OnceValue(func() opTable { return parseOps(opsText) })
 // opTable lists the ops that a graph may use, and the reasons for refusing others.
 type opTable struct {
 	allowed map[string]signature
-	refused []refusal // reasons for refusing ops; the first match applies
+	refused []opRefusal // reasons for refusing ops; the first match applies
 }
 
 // signature describes an op as in TensorFlow's op registry.
@@ -41,16 +41,16 @@ type arg struct {
 type attribute struct {
 	name     string
 	kind     string
-	optional bool     // true if the attribute may be omitted; the next field then holds its default
-	value    int64    // default of an attribute of kind int or type
-	bounded  bool     // true if an int value, or the length of a list, has a minimum
-	least    int64    // the minimum, if bounded is set
-	types    types    // allowed values of an attribute of kind type
-	texts    []string // allowed values of a string attribute; nil allows any
+	optional bool        // true if the attribute may be omitted; the next field then holds its default
+	value    int64       // default of an attribute of kind int or type
+	bounded  bool        // true if an int value, or the length of a list, has a minimum
+	least    int64       // the minimum, if bounded is set
+	types    dataTypeSet // allowed values of an attribute of kind type
+	texts    []string    // allowed values of a string attribute; nil allows any
 }
 
-// A refusal holds the reason and the remedy for refusing ops whose name contains one of parts.
-type refusal struct {
+// A opRefusal holds the reason and the remedy for refusing ops whose name contains one of parts.
+type opRefusal struct {
 	parts        []string
 	what, remedy string
 }
@@ -68,7 +68,7 @@ func parseOps(text string) opTable {
 		case "#":
 		case "refuse":
 			cells := strings.Split(strings.Join(words[1:], " "), " | ")
-			t.refused = append(t.refused, refusal{strings.Fields(cells[0]), cells[1], cells[2]})
+			t.refused = append(t.refused, opRefusal{strings.Fields(cells[0]), cells[1], cells[2]})
 		default:
 			sig := signature{in: parseOpArgs(words[1]), out: parseOpArgs(words[2])}
 			for _, word := range words[3:] {
@@ -123,7 +123,7 @@ func parseOpAttribute(word string) attribute {
 		case "least":
 			a.bounded, a.least = true, number(value)
 		case "types":
-			a.types = types(number(value))
+			a.types = dataTypeSet(number(value))
 		case "texts":
 			a.texts = strings.Split(value, ",")
 		default:

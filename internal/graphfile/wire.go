@@ -10,10 +10,10 @@ import (
 	"github.com/tidemill/tidemill/internal/protofields"
 )
 
-// types is a bit set of TensorFlow's DataType numbers.
-type types uint32
+// dataTypeSet is a bit set of TensorFlow's DataType numbers.
+type dataTypeSet uint32
 
-func (t types) has(d uint64) bool { return d < 32 && t&(1<<d) != 0 }
+func (t dataTypeSet) has(d uint64) bool { return d < 32 && t&(1<<d) != 0 }
 
 // The TensorFlow DataType numbers that this package refers to by name.
 const (
@@ -66,9 +66,9 @@ func (f field) data() ([]byte, error) {
 // unexpected returns the error for an unknown field.
 func (f field) unexpected() error { return fmt.Errorf("it has an unknown field %d", f.Number) }
 
-// packed calls add for each number of a repeated field, whether packed or not. width is the size of a number in bytes,
+// forEachRepeated calls add for each number of a repeated field, whether packed or not. width is the size of a number in bytes,
 // or 0 for varints. More than limit numbers are an error.
-func (f field) packed(width int, limit int, add func(uint64)) error {
+func (f field) forEachRepeated(width int, limit int, add func(uint64)) error {
 	b := f.Bytes
 	if f.Kind != protowire.BytesType {
 		if width == 0 != (f.Kind == protowire.VarintType) || width == 4 != (f.Kind == protowire.Fixed32Type) {
@@ -158,8 +158,8 @@ func parseShape(b []byte, exact bool) (shape, error) {
 	return s, nil
 }
 
-// values returns the product of the sizes in s, or false if it exceeds limit.
-func (s shape) values(limit int64) (int64, bool) {
+// elementCount returns the product of the sizes in s, or false if it exceeds limit.
+func (s shape) elementCount(limit int64) (int64, bool) {
 	n := int64(1)
 	for _, d := range s {
 		if d == 0 {
@@ -195,7 +195,7 @@ func parseTensor(b []byte) (constant, error) {
 				return errors.New("its values are listed twice")
 			}
 			list = d
-			return f.packed(width, maxConstant, func(uint64) { listed++ })
+			return f.forEachRepeated(width, maxConstant, func(uint64) { listed++ })
 		}
 		switch f.Number {
 		case 1:
@@ -244,7 +244,7 @@ func parseTensor(b []byte) (constant, error) {
 	if !ok {
 		return c, fmt.Errorf("it holds values of %s", typeName(c.dtype))
 	}
-	n, ok := c.shape.values(maxConstant)
+	n, ok := c.shape.elementCount(maxConstant)
 	if !ok {
 		return c, fmt.Errorf("its shape %v has more than %d values", c.shape, maxConstant)
 	}
@@ -254,14 +254,14 @@ func parseTensor(b []byte) (constant, error) {
 		return c, fmt.Errorf("its shape %v of %s takes %d bytes, and it has %d", c.shape, typeName(c.dtype), c.bytes, content)
 	case content <= 0 && listed > n:
 		return c, fmt.Errorf("its shape %v takes %d values, and it has %d", c.shape, n, listed)
-	case listed > 0 && list != listOf(c.dtype):
+	case listed > 0 && list != storageDataType(c.dtype):
 		return c, fmt.Errorf("its type is %s, but its values are listed as %s", typeName(c.dtype), typeName(list))
 	}
 	return c, nil
 }
 
-// listOf returns the DataType of the TensorProto list in which values of type d are stored.
-func listOf(d uint64) uint64 {
+// storageDataType returns the DataType of the TensorProto list in which values of type d are stored.
+func storageDataType(d uint64) uint64 {
 	switch d {
 	case 3, 4, 5, 6, 17:
 		return 3

@@ -37,21 +37,21 @@ func (e TooLargeError) Error() string {
 // Unwrap returns tidemill.ErrInvalid.
 func (TooLargeError) Unwrap() error { return tidemill.ErrInvalid }
 
-// An Account tracks one request's use of the memory that all requests share. The first rpc.SmallBody bytes are not
+// An MemoryAccount tracks one request's use of the memory that all requests share. The first rpc.SmallBody bytes are not
 // charged, so that large requests cannot block small ones.
-type Account struct {
-	all     *rpc.Bodies
+type MemoryAccount struct {
+	all     *rpc.RequestMemory
 	n, held int64
 }
 
 // NewAccount returns an empty account. The caller releases it.
-func NewAccount(all *rpc.Bodies) Account { return Account{all: all} }
+func NewAccount(all *rpc.RequestMemory) MemoryAccount { return MemoryAccount{all: all} }
 
 // Bytes returns the number of bytes counted so far.
-func (a *Account) Bytes() int64 { return a.n }
+func (a *MemoryAccount) Bytes() int64 { return a.n }
 
 // Add counts n more bytes. It returns tidemill.ErrUnavailable if all requests together exceed the memory limit.
-func (a *Account) Add(n int64) error {
+func (a *MemoryAccount) Add(n int64) error {
 	a.n += n
 	more := a.n - rpc.SmallBody - a.held
 	if more <= 0 {
@@ -62,17 +62,17 @@ func (a *Account) Add(n int64) error {
 }
 
 // Release returns the account's bytes to the shared limit.
-func (a *Account) Release() {
+func (a *MemoryAccount) Release() {
 	if a.held > 0 {
 		_ = a.all.Add(-a.held) // a negative Add never fails
 		a.held = 0
 	}
 }
 
-// heldBody charges the bytes that it reads to an Account, and fails when the shared memory limit is exceeded.
+// heldBody charges the bytes that it reads to an MemoryAccount, and fails when the shared memory limit is exceeded.
 type heldBody struct {
 	io.Reader
-	*Account
+	*MemoryAccount
 }
 
 func (h *heldBody) Read(p []byte) (int, error) {
@@ -104,9 +104,9 @@ func (b *steadyBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Read returns a request's body, decompressed, and charges its size to the given Account. It refuses a body of more
+// Read returns a request's body, decompressed, and charges its size to the given MemoryAccount. It refuses a body of more
 // than limit bytes.
-func Read(w http.ResponseWriter, r *http.Request, limit int64, held *Account) ([]byte, error) {
+func Read(w http.ResponseWriter, r *http.Request, limit int64, held *MemoryAccount) ([]byte, error) {
 	if r.ContentLength > limit {
 		return nil, TooLargeError(limit)
 	}

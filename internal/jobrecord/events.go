@@ -25,20 +25,20 @@ type Event struct {
 // keptEvents is the number of events that are retained per job.
 const keptEvents = 200
 
-func events(b *blob.Bucket, job string) (*snapshot.Chain, error) {
+func eventChain(b *blob.Bucket, job string) (*snapshot.Chain, error) {
 	if err := snapshot.CheckName("job", job); err != nil {
 		return nil, err
 	}
 	return snapshot.NewChain(b, "jobs/"+job+"/event/", ".json"), nil
 }
 
-// Note appends an event to a job's history.
-func Note(ctx context.Context, b *blob.Bucket, job, kind, what string) error {
-	return note(ctx, b, job, Event{time.Now(), kind, what})
+// AppendEvent appends an event to a job's history.
+func AppendEvent(ctx context.Context, b *blob.Bucket, job, kind, what string) error {
+	return appendEvent(ctx, b, job, Event{time.Now(), kind, what})
 }
 
-func note(ctx context.Context, b *blob.Bucket, job string, e Event) error {
-	chain, err := events(b, job)
+func appendEvent(ctx context.Context, b *blob.Bucket, job string, e Event) error {
+	chain, err := eventChain(b, job)
 	if err != nil {
 		return err
 	}
@@ -70,14 +70,14 @@ func Log(ctx context.Context, log *slog.Logger, b *blob.Bucket, job, kind, what 
 // LogEvent is like Log, for an event with its own time.
 func LogEvent(ctx context.Context, log *slog.Logger, b *blob.Bucket, job string, e Event) {
 	log.Info("job: "+e.Kind, "job", job, "what", e.What)
-	if err := note(ctx, b, job, e); err != nil && ctx.Err() == nil {
+	if err := appendEvent(ctx, b, job, e); err != nil && ctx.Err() == nil {
 		log.Debug("an event of a job was not stored", "job", job, "err", err)
 	}
 }
 
 // Events returns a job's stored events, oldest first.
 func Events(ctx context.Context, b *blob.Bucket, job string) ([]Event, error) {
-	chain, err := events(b, job)
+	chain, err := eventChain(b, job)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func Events(ctx context.Context, b *blob.Bucket, job string) ([]Event, error) {
 		switch {
 		case err == nil:
 			out = append(out, e)
-		case !retry.Lost(err): // skip an event that is damaged, or was just deleted for its age
+		case !retry.IsDataLoss(err): // skip an event that is damaged, or was just deleted for its age
 			return nil, err
 		}
 	}

@@ -48,10 +48,10 @@ func ProgramFrom(recorded int, m *snapshot.Manifest) int {
 	return Program
 }
 
-// Program returns the value of Assignment.Program for a new job. It selects storage formats that the cluster's oldest
+// StorageFormat returns the value of Assignment.Program for a new job. It selects storage formats that the cluster's oldest
 // members can read.
-func (o Oldest) Program() int {
-	if o.Lack(edition.FractionalSums) {
+func (o OldestRelease) StorageFormat() int {
+	if o.LacksCapability(edition.FractionalSums) {
 		return FirstProgram
 	}
 	return Program

@@ -47,24 +47,24 @@ func Members(ctx context.Context, sessions lease.Store) ([]wire.Session, error) 
 	return out, nil
 }
 
-// Blocked lists the pairs of members in which the first cannot reach the second.
-func Blocked(members []wire.Session) []wire.Blocked {
-	var out []wire.Blocked
+// UnreachablePairs lists the pairs of members in which the first cannot reach the second.
+func UnreachablePairs(members []wire.Session) []wire.BlockedConnection {
+	var out []wire.BlockedConnection
 	for _, m := range members {
 		for _, to := range m.Unreached {
 			if to == wire.StoreNode {
-				out = append(out, wire.Blocked{From: m.ID, To: to, FromAddr: m.Addr})
+				out = append(out, wire.BlockedConnection{From: m.ID, To: to, FromAddr: m.Addr})
 			} else if i := slices.IndexFunc(members, func(o wire.Session) bool { return o.ID == to }); i >= 0 {
-				out = append(out, wire.Blocked{From: m.ID, To: to, FromAddr: m.Addr, ToAddr: members[i].Addr})
+				out = append(out, wire.BlockedConnection{From: m.ID, To: to, FromAddr: m.Addr, ToAddr: members[i].Addr})
 			}
 		}
 	}
 	return out
 }
 
-// Judging returns the state that a model's judge has published in its lease. It returns nil if the model currently has
+// JudgeState returns the state that a model's judge has published in its lease. It returns nil if the model currently has
 // no judge, or if sessions is nil.
-func Judging(ctx context.Context, sessions lease.Store, model string) (*wire.Judging, error) {
+func JudgeState(ctx context.Context, sessions lease.Store, model string) (*wire.JudgeStatus, error) {
 	if sessions == nil {
 		return nil, nil
 	}
@@ -75,51 +75,55 @@ func Judging(ctx context.Context, sessions lease.Store, model string) (*wire.Jud
 	if err != nil {
 		return nil, err
 	}
-	s := new(wire.Judging)
+	s := new(wire.JudgeStatus)
 	if err := json.Unmarshal(e.Value, s); err != nil {
 		return nil, fmt.Errorf("the judge's lease for model %q: %w: %w", model, tidemill.ErrCorrupt, err)
 	}
 	return s, nil
 }
 
-// Judges returns the result of Judging for every model that has a judge, keyed by model. It skips damaged leases.
-func Judges(ctx context.Context, sessions lease.Store) (map[string]*wire.Judging, error) {
+// JudgeStates returns the result of JudgeState for every model that has a judge, keyed by model. It skips damaged leases.
+func JudgeStates(ctx context.Context, sessions lease.Store) (map[string]*wire.JudgeStatus, error) {
 	if sessions == nil {
 		return nil, nil
 	}
 	entries, err := sessions.List(ctx, wire.JudgePrefix)
-	all := make(map[string]*wire.Judging, len(entries))
+	all := make(map[string]*wire.JudgeStatus, len(entries))
 	for _, e := range entries {
-		if s := new(wire.Judging); json.Unmarshal(e.Value, s) == nil {
+		if s := new(wire.JudgeStatus); json.Unmarshal(e.Value, s) == nil {
 			all[strings.TrimPrefix(e.Key, wire.JudgePrefix)] = s
 		}
 	}
 	return all, err
 }
 
-// Oldest identifies the members that run the oldest release.
-type Oldest struct {
+// OldestRelease identifies the members that run the oldest release.
+type OldestRelease struct {
 	Rules   int      // the newest edition of the rules that every member supports
 	Members []string // members that support no newer edition than Rules, sorted; empty if all members support tidemill.RulesNow
 }
 
-// Lack reports whether the oldest members lack a capability. It is false if no member is older than this program.
-func (o Oldest) Lack(c edition.Capability) bool { return len(o.Members) > 0 && !c.In(o.Rules) }
+// LacksCapability reports whether the oldest members lack a capability. It is false if no member is older than this program.
+func (o OldestRelease) LacksCapability(c edition.Capability) bool {
+	return len(o.Members) > 0 && !c.In(o.Rules)
+}
 
-// Know reports whether the oldest members know an edition. It is true if no member is older than this program.
-func (o Oldest) Know(rules int) bool { return len(o.Members) == 0 || edition.Knows(o.Rules, rules) }
+// KnowsEdition reports whether the oldest members know an edition. It is true if no member is older than this program.
+func (o OldestRelease) KnowsEdition(rules int) bool {
+	return len(o.Members) == 0 || edition.CanRun(o.Rules, rules)
+}
 
 // OldestMembers returns the newest edition of the rules that all processes with a session support, and the members that
 // limit it.
-func OldestMembers(ctx context.Context, sessions lease.Store) (Oldest, error) {
-	o := Oldest{Rules: tidemill.RulesNow}
+func OldestMembers(ctx context.Context, sessions lease.Store) (OldestRelease, error) {
+	o := OldestRelease{Rules: tidemill.RulesNow}
 	leases, err := Leases(ctx, sessions)
 	for _, l := range leases {
-		if edition.Knows(l.Knows(), tidemill.RulesNow) || !edition.Knows(o.Rules, l.Knows()) {
+		if edition.CanRun(l.NewestEdition(), tidemill.RulesNow) || !edition.CanRun(o.Rules, l.NewestEdition()) {
 			continue
 		}
-		if !edition.Knows(l.Knows(), o.Rules) {
-			o = Oldest{Rules: l.Knows()}
+		if !edition.CanRun(l.NewestEdition(), o.Rules) {
+			o = OldestRelease{Rules: l.NewestEdition()}
 		}
 		o.Members = append(o.Members, l.ID)
 	}
@@ -146,7 +150,7 @@ func MixedReleases(members []wire.Session) string {
 	byRelease := map[string][]string{}
 	for _, m := range members {
 		if m.Protocols.Known() {
-			release := fmt.Sprintf("%s (edition %d, protocol %s)", cmp.Or(m.Version, "an unnamed release"), m.Knows(), m.Protocols)
+			release := fmt.Sprintf("%s (edition %d, protocol %s)", cmp.Or(m.Version, "an unnamed release"), m.NewestEdition(), m.Protocols)
 			byRelease[release] = append(byRelease[release], m.ID)
 		}
 	}

@@ -46,32 +46,32 @@ func decode(e *lease.Entry, a *tidemill.Assignment) error {
 	return nil
 }
 
-// Stored is a job's record before it is decoded.
-type Stored struct{ entry lease.Entry }
+// RawRecord is a job's record before it is decoded.
+type RawRecord struct{ entry lease.Entry }
 
 // Job returns the job's name, which is known even if the record is damaged.
-func (s *Stored) Job() string { return strings.TrimPrefix(s.entry.Key, wire.JobPrefix) }
+func (s *RawRecord) Job() string { return strings.TrimPrefix(s.entry.Key, wire.JobPrefix) }
 
 // Revision returns the record's revision in the store.
-func (s *Stored) Revision() uint64 { return s.entry.Revision }
+func (s *RawRecord) Revision() uint64 { return s.entry.Revision }
 
 // Decode returns the record, or tidemill.ErrCorrupt.
-func (s *Stored) Decode() (a tidemill.Assignment, err error) {
+func (s *RawRecord) Decode() (a tidemill.Assignment, err error) {
 	err = decode(&s.entry, &a)
 	return a, err
 }
 
 // List returns the records of all jobs, sorted by name. Unlike All, it does not fail on a damaged one.
-func List(ctx context.Context, records lease.Store) ([]Stored, error) {
+func List(ctx context.Context, records lease.Store) ([]RawRecord, error) {
 	entries, err := records.List(ctx, wire.JobPrefix)
 	if err != nil {
 		return nil, err
 	}
-	all := make([]Stored, len(entries))
+	all := make([]RawRecord, len(entries))
 	for i, e := range entries {
 		all[i].entry = e
 	}
-	slices.SortFunc(all, func(a, b Stored) int { return strings.Compare(a.entry.Key, b.entry.Key) })
+	slices.SortFunc(all, func(a, b RawRecord) int { return strings.Compare(a.entry.Key, b.entry.Key) })
 	return all, nil
 }
 
@@ -102,8 +102,8 @@ func Delete(ctx context.Context, records lease.Store, job string) error {
 	return nil
 }
 
-// Unknown returns an error if a job's record has a field that this release does not support, and otherwise nil.
-func Unknown(record []byte) error {
+// CheckKnownFields returns an error if a job's record has a field that this release does not support, and otherwise nil.
+func CheckKnownFields(record []byte) error {
 	d := json.NewDecoder(bytes.NewReader(record))
 	d.DisallowUnknownFields()
 	var a tidemill.Assignment

@@ -20,7 +20,7 @@
 //	query.go     the definition of a label; reads labels from rows and builds the label column
 //	labels.go    the labels that are held in memory, by key
 //	timeline.go  gaps between labels, and which of them are outages
-//	clock.go     estimates of event time that wrong times do not move
+//	event_times.go     estimates of event time that wrong times do not move
 //	join.go      the verdict on each event
 //
 // docs/design/pipes.md#delayed-labels gives the reasons for the rules.

@@ -29,7 +29,7 @@ type Config struct {
 	Within   int64 // length of the window after an event in which its labels count
 	Slack    int64 // maximum time by which events and labels may be out of order
 	Silence  int64 // a longer gap between labels is an outage; 0 derives this limit from the labels
-	Function Function
+	Function LabelAggregate
 	// Bounded means that no more events or labels will arrive. Advance is then called once, and no event waits after
 	// it.
 	Bounded bool
@@ -40,10 +40,10 @@ type Join struct {
 	Labels Set
 
 	cfg     Config
-	line    timeline
-	sources []source // state of each partition of the event topic
-	feeds   []feed   // state of each partition of the label topic
-	newest  newest   // latest times, used to find the end of a bounded join
+	line    labelTimeline
+	sources []eventPartition // state of each partition of the event topic
+	feeds   []labelPartition // state of each partition of the label topic
+	newest  latestTimes      // latest times, used to find the end of a bounded join
 
 	advances int   // number of calls to Advance
 	now      int64 // wall clock time at the last call to Advance
@@ -59,8 +59,8 @@ type Join struct {
 	resumed bool
 }
 
-// A source is a partition of the event topic.
-type source struct {
+// A eventPartition is a partition of the event topic.
+type eventPartition struct {
 	added  []int64 // times from AddTail that Advance has not processed yet
 	tail   int64   // median time of the partition's last rows
 	recent []int64 // times of the most recently decided rows
@@ -70,8 +70,8 @@ type source struct {
 // patience is the number of Advance calls for which a label partition still counts as active after its last rows.
 const patience = 3
 
-// A feed is a partition of the label topic.
-type feed struct {
+// A labelPartition is a partition of the label topic.
+type labelPartition struct {
 	time    int64           // median time of the last labels that were read
 	last    [2]int64        // times of the last two labels that were read
 	earlier [patience]int64 // this partition's median label time at each recent call to Advance, oldest first
@@ -86,9 +86,9 @@ func New(cfg Config) *Join {
 	}
 }
 
-func (j *Join) source(p int) *source {
+func (j *Join) source(p int) *eventPartition {
 	for len(j.sources) <= p {
-		j.sources = append(j.sources, source{tail: -farthest, oldest: -farthest})
+		j.sources = append(j.sources, eventPartition{tail: -farthest, oldest: -farthest})
 	}
 	return &j.sources[p]
 }
@@ -101,8 +101,8 @@ func (j *Join) Resume() { j.resumed = true }
 // counts as an outage.
 func (j *Join) Begin(t int64) { j.origin = min(j.origin, clamp(t)) }
 
-// Origin returns the earliest time given to Begin; ok is false if there was none.
-func (j *Join) Origin() (t int64, ok bool) { return j.origin, j.origin < farthest }
+// EarliestTime returns the earliest time given to Begin; ok is false if there was none.
+func (j *Join) EarliestTime() (t int64, ok bool) { return j.origin, j.origin < farthest }
 
 // AddTail adds the times of a partition's last events: at least ClockRows of them, if that many exist. Call it for
 // every partition, even an empty one, and again whenever a partition has grown.
@@ -113,7 +113,7 @@ func (j *Join) AddLabels(p int, labels []Label, now int64) {
 	if len(labels) == 0 {
 		return
 	}
-	limit := j.limit(now)
+	limit := j.maxPlausibleTime(now)
 	var last []int64
 	for i, l := range labels {
 		l.Time = clamp(l.Time)
@@ -131,7 +131,7 @@ func (j *Join) AddLabels(p int, labels []Label, now int64) {
 		}
 	}
 	for len(j.feeds) <= p {
-		j.feeds = append(j.feeds, feed{
+		j.feeds = append(j.feeds, labelPartition{
 			time: -farthest, last: [2]int64{-farthest, -farthest}, earlier: [patience]int64{-farthest, -farthest, -farthest}, idle: patience,
 		})
 	}
@@ -145,9 +145,9 @@ func (j *Join) AddLabels(p int, labels []Label, now int64) {
 	}
 }
 
-// limit returns the latest plausible row time for a join of bounded input; later times count as wrong. That is a day
+// maxPlausibleTime returns the latest plausible row time for a join of bounded input; later times count as wrong. That is a day
 // after the wall clock, or after the median time of a partition's last events if that is later.
-func (j *Join) limit(now int64) int64 {
+func (j *Join) maxPlausibleTime(now int64) int64 {
 	for i := range j.sources {
 		if t, n := Median(j.sources[i].added); n > 2 {
 			now = max(now, t)
@@ -179,21 +179,21 @@ func (j *Join) Advance(now int64) {
 		f.earlier = [patience]int64(append(f.earlier[1:], f.time))
 	}
 	j.advanceReached()
-	j.forget()
+	j.dropUnneededLabels()
 	j.line.advance(j.origin, j.clock)
-	j.silent = j.line.silent()
+	j.silent = j.line.inOutage()
 	j.frequent = j.cfg.Silence <= j.cfg.Within
 	if j.cfg.Silence == 0 {
-		j.frequent = j.line.frequent()
+		j.frequent = j.line.expectsLabelSoon()
 	}
 }
 
 func (j *Join) advanceClock() {
-	limit := j.limit(j.now)
+	limit := j.maxPlausibleTime(j.now)
 	for i := range j.sources {
 		s := &j.sources[i]
 		if j.cfg.Bounded {
-			for _, t := range sorted(s.added) {
+			for _, t := range sortedValidTimes(s.added) {
 				if t <= limit {
 					j.newest.add(t)
 				}
@@ -207,7 +207,7 @@ func (j *Join) advanceClock() {
 		j.clock = max(j.clock, min(s.tail, j.now))
 	}
 	if j.cfg.Bounded {
-		j.clock = clamp(j.newest.time(j.line.shortest * j.line.tick))
+		j.clock = clamp(j.newest.latestPlausible(j.line.shortest * j.line.tick))
 	}
 }
 
@@ -219,14 +219,14 @@ func (j *Join) advanceReached() {
 	for i := range j.feeds {
 		last = append(last, j.feeds[i].last[:]...)
 	}
-	if last = sorted(last); len(last) > 1 {
+	if last = sortedValidTimes(last); len(last) > 1 {
 		j.reached = max(j.reached, min(last[len(last)-2], j.clock))
 	}
 }
 
-// forget drops the labels that no event needs any more. It keeps labels for one extra window, for events that arrive
+// dropUnneededLabels drops the labels that no event needs any more. It keeps labels for one extra window, for events that arrive
 // later than Config.Slack allows.
-func (j *Join) forget() {
+func (j *Join) dropUnneededLabels() {
 	t := j.clock
 	for i := range j.sources {
 		t = min(t, j.sources[i].oldest)
@@ -261,7 +261,7 @@ func (j *Join) Verdict(t int64) Verdict {
 	} else if end += j.cfg.Slack; end >= j.clock {
 		return Wait
 	}
-	if j.Labels.lost(t) {
+	if j.Labels.isDropped(t) {
 		return Late
 	}
 	// Look for an outage in the gaps between labels that overlap the event's window, and in one more gap on each side.
@@ -274,17 +274,17 @@ func (j *Join) Verdict(t int64) Verdict {
 		return Outage
 	case j.cfg.Bounded:
 		return Write
-	case out && j.over(k): // the outage has ended, and its labels have not arrived
+	case out && j.isOutageOver(k): // the outage has ended, and its labels have not arrived
 		return Outage
-	case out, end >= j.horizon, last >= l.n && (j.frequent || j.silent), l.undecided(first, last):
+	case out, end >= j.horizon, last >= l.n && (j.frequent || j.silent), l.hasUndecidedGap(first, last):
 		return Wait
 	}
 	return Write
 }
 
-// over reports whether the label topic has resumed after the outage in gap k, and its partitions have caught up. More
+// isOutageOver reports whether the label topic has resumed after the outage in gap k, and its partitions have caught up. More
 // than fewLabels labels after the gap count as a resumption even if they are not in time order, as in an unsorted file.
-func (j *Join) over(k int) bool {
+func (j *Join) isOutageOver(k int) bool {
 	l := &j.line
 	return k+1 < l.n && l.ticks[k] < l.tickOf(j.horizon) && (l.ticks[k] <= l.tickOf(j.reached) || l.n-k > fewLabels)
 }
@@ -294,14 +294,14 @@ func (j *Join) over(k int) bool {
 // the partition has no further events. A call may be repeated.
 func (j *Join) Decide(p int, times []int64, n int, atEnd bool) []Verdict {
 	s := j.source(p)
-	if all := sorted(slices.Concat(s.recent, times)); len(all) > 1 {
+	if all := sortedValidTimes(slices.Concat(s.recent, times)); len(all) > 1 {
 		s.oldest = all[0]
 	}
 	var verdicts []Verdict
 	for i, t := range times[:n] {
 		v := j.Verdict(t)
 		following := times[i+1 : min(len(times), i+1+Lookahead)]
-		if v == Wait && j.advances > 0 && (atEnd || len(following) == Lookahead) && j.ahead(s, clamp(t), following) {
+		if v == Wait && j.advances > 0 && (atEnd || len(following) == Lookahead) && j.isTimeTooFarAhead(s, clamp(t), following) {
 			v = Ahead
 		}
 		if v == Wait {
@@ -317,10 +317,10 @@ func (j *Join) Decide(p int, times []int64, n int, atEnd bool) []Verdict {
 	return verdicts
 }
 
-// ahead reports whether the time t of a waiting event is wrong, given the times of the events that follow it.
-func (j *Join) ahead(s *source, t int64, following []int64) bool {
+// isTimeTooFarAhead reports whether the time t of a waiting event is wrong, given the times of the events that follow it.
+func (j *Join) isTimeTooFarAhead(s *eventPartition, t int64, following []int64) bool {
 	tolerance := max(j.cfg.Within, minute)
-	if outlier(t, following, j.cfg.Slack+tolerance) {
+	if isLateOutlier(t, following, j.cfg.Slack+tolerance) {
 		return true
 	}
 	// Times that were written without their time zone may all be hours ahead of the wall clock. So t is also compared
@@ -333,8 +333,8 @@ func (j *Join) ahead(s *source, t int64, following []int64) bool {
 	return s.tail > -farthest && t > max(j.now, s.tail)+j.cfg.Slack+tolerance
 }
 
-// Silence reports whether the label topic is currently in an outage. since is the time of its last label, or NoTime.
-func (j *Join) Silence() (since int64, out bool) {
+// LabelOutage reports whether the label topic is currently in an outage. since is the time of its last label, or NoTime.
+func (j *Join) LabelOutage() (since int64, out bool) {
 	l := &j.line
 	if j.cfg.Bounded || j.clock == -farthest {
 		return NoTime, false

@@ -148,7 +148,7 @@ func TestSilence(t *testing.T) {
 		{"no label", nil, 0, 12 * hour, Wait, true},
 	} {
 		j := loaded(Config{Within: 30 * minute, Silence: c.silence}, c.labels, c.end)
-		_, out := j.Silence()
+		_, out := j.LabelOutage()
 		if got := j.Verdict(monday + 7*hour); got != c.want || out != c.out {
 			t.Errorf("%s: %v, want %v; silent: %v", c.name, got, c.want, out)
 		}
@@ -191,11 +191,11 @@ func TestOddLabels(t *testing.T) {
 		s.Add(Label{Key: uint64(key), Time: at, Match: true})
 	}
 	s.Add(Label{Key: 1, Time: 5})
-	if s.Of(0, 0) != 1 || s.Of(1, 0) != 0 || s.Of(2, 0) != 0 {
+	if s.AggregateWindow(0, 0) != 1 || s.AggregateWindow(1, 0) != 0 || s.AggregateWindow(2, 0) != 0 {
 		t.Error("only a matching label within the window counts")
 	}
 	s.Forget(100)
-	if s.Odd() != (Odd{Early: 1, Outside: 1, Lone: 1}) || len(s.byKey) != 0 {
-		t.Errorf("%+v, %d keys are left", s.Odd(), len(s.byKey))
+	if s.UnusedCounts() != (UnusedLabelCounts{Early: 1, Outside: 1, Lone: 1}) || len(s.byKey) != 0 {
+		t.Errorf("%+v, %d keys are left", s.UnusedCounts(), len(s.byKey))
 	}
 }

@@ -15,8 +15,8 @@ type Label struct {
 	Match bool
 }
 
-// Odd counts labels that no event has used.
-type Odd struct {
+// UnusedLabelCounts counts labels that no event has used.
+type UnusedLabelCounts struct {
 	Early   int64 // labels with a time before their event's
 	Outside int64 // labels with a time after the end of their event's window
 	Late    int64 // labels that were read after their event was decided
@@ -26,15 +26,15 @@ type Odd struct {
 // A Set holds labels by key. Within and Function must be set before the first call.
 type Set struct {
 	Within   int64
-	Function Function
+	Function LabelAggregate
 
-	byKey     map[uint64][]held // labels of each key, sorted by time and then by value
-	forgotten int64             // if hasForgot is set, labels before this time have been dropped
+	byKey     map[uint64][]storedLabel // labels of each key, sorted by time and then by value
+	forgotten int64                    // if hasForgot is set, labels before this time have been dropped
 	hasForgot bool
-	odd       Odd
+	odd       UnusedLabelCounts
 }
 
-type held struct {
+type storedLabel struct {
 	time           int64
 	value          float64
 	early, outside bool
@@ -45,23 +45,25 @@ type held struct {
 func (s *Set) Add(l Label) { s.add(l, false) }
 
 func (s *Set) add(l Label, accounted bool) {
-	if !l.Match || s.lost(l.Time) {
+	if !l.Match || s.isDropped(l.Time) {
 		return
 	}
 	if s.byKey == nil {
-		s.byKey = map[uint64][]held{}
+		s.byKey = map[uint64][]storedLabel{}
 	}
-	all, h := s.byKey[l.Key], held{time: l.Time, value: l.Value, accounted: accounted}
-	at, _ := slices.BinarySearchFunc(all, h, func(a, b held) int { return cmp.Or(cmp.Compare(a.time, b.time), cmp.Compare(a.value, b.value), -1) })
+	all, h := s.byKey[l.Key], storedLabel{time: l.Time, value: l.Value, accounted: accounted}
+	at, _ := slices.BinarySearchFunc(all, h, func(a, b storedLabel) int {
+		return cmp.Or(cmp.Compare(a.time, b.time), cmp.Compare(a.value, b.value), -1)
+	})
 	s.byKey[l.Key] = slices.Insert(all, at, h)
 }
 
-// lost reports whether the labels with time t have been dropped.
-func (s *Set) lost(t int64) bool { return s.hasForgot && t < s.forgotten }
+// isDropped reports whether the labels with time t have been dropped.
+func (s *Set) isDropped(t int64) bool { return s.hasForgot && t < s.forgotten }
 
-// Of applies s.Function to the labels in an event's window. Exists gives 0 or 1, and NaN represents null. The result
+// AggregateWindow applies s.Function to the labels in an event's window. Exists gives 0 or 1, and NaN represents null. The result
 // does not depend on the order in which labels were added.
-func (s *Set) Of(key uint64, t int64) float64 {
+func (s *Set) AggregateWindow(key uint64, t int64) float64 {
 	result, n := math.NaN(), 0
 	all := s.byKey[key]
 	for i := range all {
@@ -132,5 +134,5 @@ func (s *Set) forget(t, uncounted int64) {
 	}
 }
 
-// Odd returns the counts of unused labels.
-func (s *Set) Odd() Odd { return s.odd }
+// UnusedCounts returns the counts of unused labels.
+func (s *Set) UnusedCounts() UnusedLabelCounts { return s.odd }

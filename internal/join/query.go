@@ -15,24 +15,24 @@ import (
 	sourcerows "github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// A Function is an aggregate that combines the labels in an event's window. Its string value is stored in the record of
+// A LabelAggregate is an aggregate that combines the labels in an event's window. Its string value is stored in the record of
 // the job that runs the join.
-type Function string
+type LabelAggregate string
 
 // The functions. All but Exists, First and Last ignore null values.
 const (
-	Exists Function = ""
-	Count  Function = "count"
-	Sum    Function = "sum"
-	Mean   Function = "mean"
-	Min    Function = "min"
-	Max    Function = "max"
-	First  Function = "first" // the value of the earliest label
-	Last   Function = "last"  // the value of the latest label
+	Exists LabelAggregate = ""
+	Count  LabelAggregate = "count"
+	Sum    LabelAggregate = "sum"
+	Mean   LabelAggregate = "mean"
+	Min    LabelAggregate = "min"
+	Max    LabelAggregate = "max"
+	First  LabelAggregate = "first" // the value of the earliest label
+	Last   LabelAggregate = "last"  // the value of the latest label
 )
 
 // Type returns the type of the label column.
-func (f Function) Type() arrow.DataType {
+func (f LabelAggregate) Type() arrow.DataType {
 	switch f {
 	case Exists:
 		return arrow.FixedWidthTypes.Boolean
@@ -48,14 +48,14 @@ type Query struct {
 	// Rules is the edition of the pipe or job. It decides whether an empty text is null.
 	Rules    int
 	Where    string // a condition on the label's columns; "" accepts all rows
-	Function Function
+	Function LabelAggregate
 	Value    string // an expression over the label's columns; "" for Exists and for a Count of rows
 
 	Default    float64 // value that replaces a null result if HasDefault is set
 	HasDefault bool
 }
 
-// Column returns the label column for results of Set.Of. The caller releases it.
+// Column returns the label column for results of Set.AggregateWindow. The caller releases it.
 func (q *Query) Column(results []float64) arrow.Array {
 	b := array.NewBuilder(memory.DefaultAllocator, q.Function.Type())
 	defer b.Release()
@@ -80,20 +80,20 @@ func (q *Query) Column(results []float64) arrow.Array {
 	return b.NewArray()
 }
 
-// Results returns the labels of the first len(times) events, given their key column and their times. A null key matches
+// EventLabels returns the labels of the first len(times) events, given their key column and their times. A null key matches
 // no label.
-func (s *Set) Results(key arrow.Array, times []int64) ([]float64, error) {
+func (s *Set) EventLabels(key arrow.Array, times []int64) ([]float64, error) {
 	key = array.NewSlice(key, 0, int64(len(times)))
 	defer key.Release()
 	keys, results := make([]uint64, len(times)), make([]float64, len(times))
 	if err := new(feature.Reader).Keys(keys, 1, key); err != nil {
 		return nil, err
 	}
-	none := (&Set{Function: s.Function}).Of(0, 0)
+	none := (&Set{Function: s.Function}).AggregateWindow(0, 0)
 	for i, t := range times {
 		results[i] = none
 		if key.IsValid(i) && t != NoTime {
-			results[i] = s.Of(keys[i], t)
+			results[i] = s.AggregateWindow(keys[i], t)
 		}
 	}
 	return results, nil
@@ -125,7 +125,7 @@ func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
 		if err != nil {
 			return nil, err
 		}
-		if r.numeric && !feature.Summed(p.Type.Arrow()) {
+		if r.numeric && !feature.IsSummable(p.Type.Arrow()) {
 			return nil, tidemill.Invalid("the label's value, %s, is %s", "select a number, or test the value in the WHERE of an EXISTS", q.Value, p.Type)
 		}
 		r.value = p.NewEvaluator()

@@ -33,11 +33,11 @@ const (
 	history, minKept, maxKept = 15 * day, 256, 1 << 20
 )
 
-// A timeline records when the label topic had rows. It rounds times down to fixed intervals, called ticks, so its size
+// A labelTimeline records when the label topic had rows. It rounds times down to fixed intervals, called ticks, so its size
 // does not grow with the rate of labels.
 //
 // Gap k lies between ticks[k-1] and ticks[k]. Gap 0 begins with the first event, and gap n ends at the present.
-type timeline struct {
+type labelTimeline struct {
 	tick     int64 // length of a tick, in milliseconds
 	shortest int64 // gaps of up to this many ticks are never outages
 	fixed    bool  // true if every gap of more than l.shortest ticks is an outage, regardless of the label rate
@@ -60,30 +60,30 @@ type gap struct {
 }
 
 // newTimeline returns the timeline for a window. silence is the length above which every gap is an outage; 0 derives it from the labels.
-func newTimeline(within, silence int64) timeline {
+func newTimeline(within, silence int64) labelTimeline {
 	shortest := max(within/shortestShare, shortestGap)
 	if silence > 0 {
 		tick := max(1, min(shortest, silence)/resolution)
-		return timeline{tick: tick, shortest: silence/tick + 1, fixed: true}
+		return labelTimeline{tick: tick, shortest: silence/tick + 1, fixed: true}
 	}
-	return timeline{tick: shortest / resolution, shortest: resolution}
+	return labelTimeline{tick: shortest / resolution, shortest: resolution}
 }
 
-func (l *timeline) tickOf(t int64) int64 {
+func (l *labelTimeline) tickOf(t int64) int64 {
 	if t < 0 {
 		t -= l.tick - 1
 	}
 	return t / l.tick
 }
 
-func (l *timeline) add(t int64) {
+func (l *labelTimeline) add(t int64) {
 	if tick := l.tickOf(t); len(l.added) == 0 || l.added[len(l.added)-1] != tick {
 		l.added = append(l.added, tick)
 	}
 }
 
 // advance merges the added ticks into the timeline, and sets the times of the first event and of the present.
-func (l *timeline) advance(begin, end int64) {
+func (l *labelTimeline) advance(begin, end int64) {
 	if len(l.added) > 0 {
 		from, _ := slices.BinarySearch(l.ticks, slices.Min(l.added))
 		l.ticks = append(l.ticks, l.added...)
@@ -94,21 +94,21 @@ func (l *timeline) advance(begin, end int64) {
 	l.n, _ = slices.BinarySearch(l.ticks, l.end+1)
 	l.long, l.plausibleStart, l.lateStart = l.long[:0], l.shortest, math.MaxInt64
 	for k := 1; k <= l.n; k++ {
-		if from, to := l.span(k); to-from > l.shortest {
+		if from, to := l.gapBounds(k); to-from > l.shortest {
 			l.long = append(l.long, gap{k: k})
 		}
 	}
 }
 
 // forget drops the history that no event from time t on needs. The caller must call advance afterwards.
-func (l *timeline) forget(t int64) {
+func (l *labelTimeline) forget(t int64) {
 	at, _ := slices.BinarySearch(l.ticks, l.tickOf(t))
 	old, _ := slices.BinarySearch(l.ticks, l.tickOf(t-history))
 	l.ticks = l.ticks[max(0, at-maxKept, min(old, at-minKept)):]
 }
 
-// span returns the first and last tick of gap k, for k from 1 to n.
-func (l *timeline) span(k int) (from, to int64) {
+// gapBounds returns the first and last tick of gap k, for k from 1 to n.
+func (l *labelTimeline) gapBounds(k int) (from, to int64) {
 	if k == l.n {
 		return l.ticks[k-1], l.end
 	}
@@ -116,21 +116,21 @@ func (l *timeline) span(k int) (from, to int64) {
 }
 
 // gapAt returns the gap that a tick lies in or, if the tick has a label, the gap after it.
-func (l *timeline) gapAt(tick int64) int {
+func (l *labelTimeline) gapAt(tick int64) int {
 	k, _ := slices.BinarySearch(l.ticks[:l.n], tick+1)
 	return k
 }
 
 // firstOutage returns the number of the first gap between labels, from lo to hi, that is an outage. Gap 0, which
 // precedes the first label, begins at the first event or at the tick in the last argument, whichever is earlier.
-func (l *timeline) firstOutage(lo, hi int, since int64) (k int, found bool) {
+func (l *labelTimeline) firstOutage(lo, hi int, since int64) (k int, found bool) {
 	if lo <= 0 && l.startsLate(min(l.begin, since)) {
 		return 0, true
 	}
 	for i := sort.Search(len(l.long), func(i int) bool { return l.long[i].k >= lo }); i < len(l.long) && l.long[i].k <= hi; i++ {
 		g := &l.long[i]
 		if !g.judged {
-			from, to := l.span(g.k)
+			from, to := l.gapBounds(g.k)
 			g.judged, g.outage = true, l.isOutage(g.k, from, to)
 		}
 		if g.outage {
@@ -142,7 +142,7 @@ func (l *timeline) firstOutage(lo, hi int, since int64) (k int, found bool) {
 
 // startsLate reports whether the time from the given tick to the first label is long enough to be an outage. If there
 // is no label yet, it measures up to the present.
-func (l *timeline) startsLate(from int64) bool {
+func (l *labelTimeline) startsLate(from int64) bool {
 	to := l.end
 	if l.n > 0 {
 		to = l.ticks[0]
@@ -162,16 +162,16 @@ func (l *timeline) startsLate(from int64) bool {
 
 // isOutage reports whether gap k, which lies between the two given ticks, is far longer than the label rate makes
 // plausible.
-func (l *timeline) isOutage(k int, from, to int64) bool {
+func (l *labelTimeline) isOutage(k int, from, to int64) bool {
 	length := to - from
 	if length <= l.shortest {
 		return false
 	}
-	return l.fixed || !l.likeNeighbours(k, length) && l.busyAround(k, from, to) && !l.recurs(from, to)
+	return l.fixed || !l.likeNeighbours(k, length) && l.busyAround(k, from, to) && !l.isRecurringGap(from, to)
 }
 
-// lengths returns the lengths of the gaps numbered lo to hi, in ascending order.
-func (l *timeline) lengths(lo, hi int) []int64 {
+// sortedGapLengths returns the lengths of the gaps numbered lo to hi, in ascending order.
+func (l *labelTimeline) sortedGapLengths(lo, hi int) []int64 {
 	var out []int64
 	for k := max(lo, 1); k <= min(hi, len(l.ticks)-1); k++ {
 		out = append(out, l.ticks[k]-l.ticks[k-1])
@@ -181,8 +181,8 @@ func (l *timeline) lengths(lo, hi int) []int64 {
 }
 
 // likeNeighbours reports whether labels are also infrequent on at least one side of gap k, as they are at night.
-func (l *timeline) likeNeighbours(k int, length int64) bool {
-	for _, side := range [][]int64{l.lengths(k-neighbours, k-1), l.lengths(k+1, k+neighbours)} {
+func (l *labelTimeline) likeNeighbours(k int, length int64) bool {
+	for _, side := range [][]int64{l.sortedGapLengths(k-neighbours, k-1), l.sortedGapLengths(k+1, k+neighbours)} {
 		if len(side) > neighbours/2 && length/neighbourFactor <= side[(len(side)-1)/2] {
 			return true
 		}
@@ -190,8 +190,8 @@ func (l *timeline) likeNeighbours(k int, length int64) bool {
 	return false
 }
 
-// overlapping calls f for each gap between labels that overlaps the ticks lo to hi, with the length of the overlap.
-func (l *timeline) overlapping(lo, hi int64, f func(k int, length, overlap int64)) {
+// forEachOverlappingGap calls f for each gap between labels that overlaps the ticks lo to hi, with the length of the overlap.
+func (l *labelTimeline) forEachOverlappingGap(lo, hi int64, f func(k int, length, overlap int64)) {
 	k, _ := slices.BinarySearch(l.ticks, lo+1)
 	for k = max(k, 1); k < len(l.ticks) && l.ticks[k-1] < hi; k++ {
 		f(k, l.ticks[k]-l.ticks[k-1], min(hi, l.ticks[k])-max(lo, l.ticks[k-1]))
@@ -200,11 +200,11 @@ func (l *timeline) overlapping(lo, hi int64, f func(k int, length, overlap int64
 
 // busyAround reports whether labels were far more frequent during a quarter of the time around a gap. Gaps are weighted by their
 // length, so labels that come in bursts or batches do not make a topic busy.
-func (l *timeline) busyAround(gap int, from, to int64) bool {
+func (l *labelTimeline) busyAround(gap int, from, to int64) bool {
 	own := to - from
 	var busy, all, longest int64
 	gaps := 0
-	l.overlapping(from-surroundings*own, to+surroundings*own, func(k int, length, overlap int64) {
+	l.forEachOverlappingGap(from-surroundings*own, to+surroundings*own, func(k int, length, overlap int64) {
 		switch outside := l.ticks[k-1] < l.begin || l.ticks[k] > l.end; {
 		case k == gap, outside && length > own/outageFactor: // a label outside the events' time range may have a wrong time
 			return
@@ -219,8 +219,8 @@ func (l *timeline) busyAround(gap int, from, to int64) bool {
 	return gaps >= fewLabels && 4*busy >= all-longest // ignore the longest gap, which may be another outage
 }
 
-// recurs reports whether the topic was also quiet at the same time on two nearby days, or in a nearby week.
-func (l *timeline) recurs(from, to int64) bool {
+// isRecurringGap reports whether the topic was also quiet at the same time on two nearby days, or in a nearby week.
+func (l *labelTimeline) isRecurringGap(from, to int64) bool {
 	own, votes := to-from, 0
 	for _, days := range []int64{-1, 1, -2, 2, -7, 7, -14, 14} {
 		shift := days * day / l.tick
@@ -228,7 +228,7 @@ func (l *timeline) recurs(from, to int64) bool {
 			continue
 		}
 		quiet := int64(0)
-		l.overlapping(from+shift, to+shift, func(k int, length, overlap int64) {
+		l.forEachOverlappingGap(from+shift, to+shift, func(k int, length, overlap int64) {
 			if length > own/8 && length < 4*own && l.ticks[k-1] >= l.begin && l.ticks[k] <= l.end {
 				quiet += overlap
 			}
@@ -244,33 +244,33 @@ func (l *timeline) recurs(from, to int64) bool {
 	return votes >= 2
 }
 
-// undecided reports whether it is too early to tell if one of the gaps lo to hi was an outage. That is the case if the
+// hasUndecidedGap reports whether it is too early to tell if one of the gaps lo to hi was an outage. That is the case if the
 // gap has only just ended, and labels have been frequent since then. A topic that starts late has no earlier label rate
 // to compare with.
-func (l *timeline) undecided(lo, hi int) bool {
+func (l *labelTimeline) hasUndecidedGap(lo, hi int) bool {
 	for k := max(lo, 0, l.n-fewLabels-1); !l.fixed && k <= min(hi, l.n-1); k++ {
 		length := l.ticks[k] - l.begin
 		if k > 0 {
 			length = l.ticks[k] - l.ticks[k-1]
 		}
 		const spare = 3 // allowance for labels that are delayed by chance
-		if length > l.shortest && l.end-l.ticks[k] < int64(l.n-k+spare)*min(length/outageFactor, l.soon()) {
+		if length > l.shortest && l.end-l.ticks[k] < int64(l.n-k+spare)*min(length/outageFactor, l.maxFrequentGap()) {
 			return true
 		}
 	}
 	return false
 }
 
-// soon returns the longest gap, in ticks, at which labels still count as frequent.
-func (l *timeline) soon() int64 { return max(l.shortest, frequentGap/l.tick) }
+// maxFrequentGap returns the longest gap, in ticks, at which labels still count as frequent.
+func (l *labelTimeline) maxFrequentGap() int64 { return max(l.shortest, frequentGap/l.tick) }
 
-// frequent reports whether the next label can be expected soon, based on the latest labels.
-func (l *timeline) frequent() bool {
-	return l.n > fewLabels && l.lengths(l.n-neighbours, l.n-1)[neighbours*3/4] <= l.soon()
+// expectsLabelSoon reports whether the next label can be expected soon, based on the latest labels.
+func (l *labelTimeline) expectsLabelSoon() bool {
+	return l.n > fewLabels && l.sortedGapLengths(l.n-neighbours, l.n-1)[neighbours*3/4] <= l.maxFrequentGap()
 }
 
-// silent reports whether the topic is currently in an outage.
-func (l *timeline) silent() bool {
+// inOutage reports whether the topic is currently in an outage.
+func (l *labelTimeline) inOutage() bool {
 	if len(l.ticks) == 0 || l.n == 0 && !l.fixed {
 		return true
 	}
@@ -280,7 +280,7 @@ func (l *timeline) silent() bool {
 	if l.fixed || l.n > fewLabels {
 		return false
 	}
-	from, to := l.span(l.n)
-	medianGap, _ := Median(l.lengths(1, l.n-1))
+	from, to := l.gapBounds(l.n)
+	medianGap, _ := Median(l.sortedGapLengths(1, l.n-1))
 	return to-from > fewLabelsSilence/l.tick && (to-from)/neighbourFactor > medianGap
 }

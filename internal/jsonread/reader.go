@@ -190,7 +190,7 @@ func (r *Reader) AppendText(dst []byte) ([]byte, error) {
 			return dst, nil
 		case c == '\\':
 			var err error
-			if dst, err = r.escape(dst); err != nil {
+			if dst, err = r.appendUnescaped(dst); err != nil {
 				return dst, err
 			}
 		case c < ' ':
@@ -206,7 +206,7 @@ func (r *Reader) AppendText(dst []byte) ([]byte, error) {
 	}
 }
 
-func (r *Reader) escape(dst []byte) ([]byte, error) {
+func (r *Reader) appendUnescaped(dst []byte) ([]byte, error) {
 	if r.pos+1 >= len(r.data) {
 		return dst, r.Fail("the text ends within a string")
 	}
@@ -317,8 +317,8 @@ func (r *Reader) Number() (text []byte, whole bool, err error) {
 	return r.data[start:r.pos], whole, nil
 }
 
-// Word consumes the literal w, such as true, false or null, if it comes next, and reports whether it did.
-func (r *Reader) Word(w string) bool {
+// ConsumeLiteral consumes the literal w, such as true, false or null, if it comes next, and reports whether it did.
+func (r *Reader) ConsumeLiteral(w string) bool {
 	r.Next()
 	if len(r.data)-r.pos < len(w) || string(r.data[r.pos:r.pos+len(w)]) != w {
 		return false
@@ -330,9 +330,9 @@ func (r *Reader) Word(w string) bool {
 // Bool reads true or false.
 func (r *Reader) Bool() (bool, error) {
 	switch {
-	case r.Word("true"):
+	case r.ConsumeLiteral("true"):
 		return true, nil
-	case r.Word("false"):
+	case r.ConsumeLiteral("false"):
 		return false, nil
 	}
 	return false, r.Fail("true or false is expected")
@@ -378,7 +378,7 @@ func (r *Reader) Skip() ([]byte, error) {
 		_, err = r.AppendText(few[:0])
 	case c == '-' || c >= '0' && c <= '9':
 		_, _, err = r.Number()
-	case r.Word("true"), r.Word("false"), r.Word("null"), r.Word("NaN"):
+	case r.ConsumeLiteral("true"), r.ConsumeLiteral("false"), r.ConsumeLiteral("null"), r.ConsumeLiteral("NaN"):
 	case r.pos == len(r.data):
 		err = r.Fail("the text ends early")
 	default:

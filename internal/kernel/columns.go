@@ -6,12 +6,12 @@ type Columns struct {
 	width int
 	// vectors describes the same selection in SIMD vectors of eight columns, from the first selected column to the
 	// last. It is empty if the width is not a multiple of eight.
-	vectors []eight
+	vectors []columnSelection8
 	first   int // column at which the first vector starts
 }
 
-// An eight describes which of eight adjacent matrix columns, one SIMD vector's worth, are selected.
-type eight struct {
+// An columnSelection8 describes which of eight adjacent matrix columns, one SIMD vector's worth, are selected.
+type columnSelection8 struct {
 	pick   [8]int32 // vector lane of each selected column, in order; unused entries are arbitrary
 	spread [8]int32 // each lane's position among the selected columns; negative if it is not selected
 	at     int64    // byte offset of this vector's first selected column within a row of selected columns
@@ -26,7 +26,7 @@ func (c *Columns) Choose(of []int32, width int) {
 	}
 	c.first = int(of[0]) &^ 7
 	for at, begin := 0, c.first; at < len(of); begin += 8 {
-		v := eight{at: int64(4 * at)}
+		v := columnSelection8{at: int64(4 * at)}
 		n := int32(0)
 		for i := range v.spread {
 			v.spread[i] = -1

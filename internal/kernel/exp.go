@@ -66,7 +66,7 @@ func Log(x float64) float64 {
 		f *= 2
 		k--
 	}
-	m := atanh2((f - 1) / (f + 1))
+	m := twiceAtanh((f - 1) / (f + 1))
 	return float64(float64(k)*ln2Hi) + (m + float64(float64(k)*ln2Lo))
 }
 
@@ -76,11 +76,11 @@ func Log1p(x float64) float64 {
 	if x > 0.42 { // 1+x exceeds √2, so Log must reduce the range; rounding the sum is harmless here
 		return Log(1 + x)
 	}
-	return atanh2(x / (2 + x))
+	return twiceAtanh(x / (2 + x))
 }
 
-// atanh2 returns 2·artanh(s) = 2(s + s³/3 + s⁵/5 + …) for |s| ≤ 0.1736, up to s²¹.
-func atanh2(s float64) float64 {
+// twiceAtanh returns 2·artanh(s) = 2(s + s³/3 + s⁵/5 + …) for |s| ≤ 0.1736, up to s²¹.
+func twiceAtanh(s float64) float64 {
 	z := float64(s * s)
 	p := 1. / 21
 	p = 1./19 + float64(z*p)

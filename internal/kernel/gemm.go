@@ -33,8 +33,8 @@ func checkGemm(op string, m, n, k, c, a, b int) {
 	}
 }
 
-// plain reports whether a product uses the plain Go loops: if the level is Generic, or the product is empty.
-func (g *Gemm) plain(m, n, k int) bool {
+// usesGoLoops reports whether a product uses the plain Go loops: if the level is Generic, or the product is empty.
+func (g *Gemm) usesGoLoops(m, n, k int) bool {
 	return g.level == Generic || m == 0 || n == 0 || k == 0
 }
 
@@ -42,7 +42,7 @@ func (g *Gemm) plain(m, n, k int) bool {
 func (g *Gemm) NN(c, a, b []float32, m, n, k int) {
 	checkGemm("NN", m, n, k, len(c), len(a), len(b))
 	switch {
-	case g.plain(m, n, k):
+	case g.usesGoLoops(m, n, k):
 		gemmNN(c, a, b, m, n, k)
 	case n == 1:
 		dotsAt(g.level, c, a, b)
@@ -55,7 +55,7 @@ func (g *Gemm) NN(c, a, b []float32, m, n, k int) {
 func (g *Gemm) TN(c, a, b []float32, m, n, k int) {
 	checkGemm("TN", m, n, k, len(c), len(a), len(b))
 	switch {
-	case g.plain(m, n, k):
+	case g.usesGoLoops(m, n, k):
 		gemmTN(c, a, b, m, n, k)
 	case n == 1:
 		g.multiply(c, matrix{b, k, 1}, matrix{a, m, 1}, 1, m, k) // compute Cᵀ = Bᵀ·A, which has the same sums
@@ -68,7 +68,7 @@ func (g *Gemm) TN(c, a, b []float32, m, n, k int) {
 func (g *Gemm) NT(c, a, b []float32, m, n, k int) {
 	checkGemm("NT", m, n, k, len(c), len(a), len(b))
 	switch {
-	case g.plain(m, n, k):
+	case g.usesGoLoops(m, n, k):
 		gemmNT(c, a, b, m, n, k)
 	case k == 1:
 		for i, v := range a {

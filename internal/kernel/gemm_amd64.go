@@ -43,7 +43,7 @@ func (g *Gemm) multiply(c []float32, a, b matrix, m, n, k int) {
 		}
 		// Tiles read B column by column, which hardware prefetchers do not predict. With few rows of A, the processor
 		// overlaps several loads of B without help.
-		ahead := m > t.tallest && (t.level == AVX2 || t.highest(m) > 7)
+		ahead := m > t.tallest && (t.level == AVX2 || t.maxTileRows(m) > 7)
 		for l := 0; l < k; l += step {
 			s := tile{n: n, k: min(step, k-l), ldc: n, ras: a.rs, cas: a.cs, ldb: b.rs, step: 1}
 			if ahead {
@@ -51,7 +51,7 @@ func (g *Gemm) multiply(c []float32, a, b matrix, m, n, k int) {
 			}
 			t.rowTiles(m, func(i, rows int) {
 				s.rows = rows
-				t.pass(c[i*n:], a.v[i*a.rs+l*a.cs:], b.v[l*b.rs:], s)
+				t.runTileRow(c[i*n:], a.v[i*a.rs+l*a.cs:], b.v[l*b.rs:], s)
 			})
 		}
 		return
@@ -111,8 +111,8 @@ func (g *Gemm) turnedRow(c, a, b []float32, n, k int) {
 	}
 }
 
-// highest returns the number of rows in the tallest tile when rowTiles divides m rows. That tile is the first one.
-func (t tiling) highest(m int) int {
+// maxTileRows returns the number of rows in the tallest tile when rowTiles divides m rows. That tile is the first one.
+func (t tiling) maxTileRows(m int) int {
 	count := (m + t.rows - 1) / t.rows
 	return (m + count - 1) / count
 }
@@ -139,8 +139,8 @@ type tile struct {
 	step               int
 }
 
-// pass runs the micro-kernels of one row of tiles.
-func (t tiling) pass(c, a, b []float32, s tile) {
+// runTileRow runs the micro-kernels of one row of tiles.
+func (t tiling) runTileRow(c, a, b []float32, s tile) {
 	if t.level == AVX2 && s.ras == 1 && s.step == 1 && s.rows > t.tallest && s.n%t.width == 0 {
 		t.rowOfColumns(c, a, b, s)
 		return
@@ -156,7 +156,7 @@ func (t tiling) pass(c, a, b []float32, s tile) {
 		if t.level == AVX512 {
 			mask := uint32(1)<<last - 1
 			if t.half {
-				kernel512h(s.rows, vectors, &c[j], &a[0], &b[s.step*j], s.k, 4*s.ldc, 4*s.ras, 4*s.cas, 4*s.ldb, mask)
+				kernel512BF16(s.rows, vectors, &c[j], &a[0], &b[s.step*j], s.k, 4*s.ldc, 4*s.ras, 4*s.cas, 4*s.ldb, mask)
 			} else {
 				kernel512(s.rows, vectors, &c[j], &a[0], &b[s.step*j], s.k, 4*s.ldc, 4*s.ras, 4*s.cas, 4*s.ldb, mask)
 			}

@@ -219,7 +219,7 @@ func (g *Gemm) multiplyPanels(c, a []float32, b *Panels, m int, bias []float32, 
 		for i := range m {
 			copy(c[i*n:(i+1)*n], bias)
 		}
-		g.level.finish(c, relu, y)
+		g.level.applyReLUAndMask(c, relu, y)
 		return
 	}
 	t := b.tiling()

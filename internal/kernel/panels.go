@@ -49,20 +49,20 @@ func (p *Panels) reset(level Level, precision Precision, n, k int, paired bool) 
 			p.units /= 2
 		}
 	}
-	p.v = grow(p.v, level.padded(n)*p.units)
+	p.v = grow(p.v, level.padToPanelWidth(n)*p.units)
 }
 
-// padded returns n rounded up to a multiple of the panel width.
-func (l Level) padded(n int) int {
+// padToPanelWidth returns n rounded up to a multiple of the panel width.
+func (l Level) padToPanelWidth(n int) int {
 	if l == Generic {
 		return n
 	}
-	w := l.width()
+	w := l.panelWidth()
 	return (n + w - 1) / w * w
 }
 
-// width returns the number of columns in a panel.
-func (l Level) width() int {
+// panelWidth returns the number of columns in a panel.
+func (l Level) panelWidth() int {
 	if l == AVX512 {
 		return 32
 	}
@@ -193,10 +193,10 @@ func (g *Gemm) Dense(c, a []float32, b *Panels, bias []float32, m int, relu bool
 	g.product(c, a, b, m, bias, relu, nil)
 }
 
-// Back computes the gradient of a layer's input: C = A·B. If y, the output of the preceding ReLU layer, is not nil, C
+// InputGradient computes the gradient of a layer's input: C = A·B. If y, the output of the preceding ReLU layer, is not nil, C
 // is 0 wherever y ≤ 0. C and y are [m × n], and A is [m × k]. Elements are summed in the same order as in NT, starting
 // with 0.
-func (g *Gemm) Back(c, a []float32, b *Panels, m int, y []float32) {
+func (g *Gemm) InputGradient(c, a []float32, b *Panels, m int, y []float32) {
 	g.checkPanels("Back", b, m, len(c), len(a))
 	if y != nil && len(y) != len(c) {
 		panic("kernel: Back: the outputs do not fit panels of " + b.String())
@@ -229,7 +229,7 @@ func (g *Gemm) product(c, a []float32, b *Panels, m int, bias []float32, relu bo
 	default:
 		gemmNN(c, a, b.v, m, b.n, b.units)
 	}
-	g.level.finish(c, relu, y)
+	g.level.applyReLUAndMask(c, relu, y)
 }
 
 // start initializes a row of sums with bias, or with zeros if bias is nil.
@@ -241,8 +241,8 @@ func (l Level) start(c, bias []float32) {
 	}
 }
 
-// finish applies the optional ReLU and the optional mask y to the sums c.
-func (l Level) finish(c []float32, relu bool, y []float32) {
+// applyReLUAndMask applies the optional ReLU and the optional mask y to the sums c.
+func (l Level) applyReLUAndMask(c []float32, relu bool, y []float32) {
 	if relu {
 		l.ReLU(c, c)
 	}

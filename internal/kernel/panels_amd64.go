@@ -11,7 +11,7 @@ func hasPairs() bool { return cpu.X86.HasAVX512BF16 && cpu.X86.HasAVX512BW }
 const maxDepth = 512
 
 func (p *Panels) putPanels(at int, rows []float32, count int) {
-	w := p.level.width()
+	w := p.level.panelWidth()
 	unit, units := at, count
 	switch {
 	case p.paired:
@@ -33,7 +33,7 @@ func (p *Panels) putPanels(at int, rows []float32, count int) {
 
 // swapPanels implements putPanels for bfloat16 on processors without bfloat16 instructions.
 func (p *Panels) swapPanels(at int, rows []float32, count int) {
-	w := p.level.width()
+	w := p.level.panelWidth()
 	for j := 0; j < p.n; j += w {
 		panel := p.v[j*p.units+at*w : (j+w)*p.units]
 		width := min(p.n-j, w)
@@ -67,7 +67,7 @@ func swapVectors(dst, src []float32) {
 
 // packRowsInto copies count rows of width values, rs apart, into a panel, and pads each row with zeros.
 func packRowsInto(level Level, panel, src []float32, count, rs, width int) {
-	w := level.width()
+	w := level.panelWidth()
 	if level == AVX512 {
 		pack512(&panel[0], &src[0], count, 4*w, 4*rs, 1<<min(width, 16)-1, 1<<max(width-16, 0)-1)
 		if width <= 16 { // for rows this narrow, pack512 writes only the first of each row's two vectors
@@ -107,7 +107,7 @@ func pairPanel(panel, src []float32, pairs, count, rs, width int) {
 }
 
 func (p *Panels) turnPanels(b []float32) {
-	w := p.level.width()
+	w := p.level.panelWidth()
 	for j := 0; j < p.n; j += w {
 		panel := p.v[j*p.units : (j+w)*p.units]
 		width := min(p.n-j, w)
@@ -135,15 +135,15 @@ func (p *Panels) tiling() tiling {
 	return t
 }
 
-// passes runs the micro-kernels for one row of tiles. The right operand is the packed matrix b, from its row l on.
-func (t tiling) passes(c, a []float32, b *Panels, l int, s tile) {
+// runTileRowPasses runs the micro-kernels for one row of tiles. The right operand is the packed matrix b, from its row l on.
+func (t tiling) runTileRowPasses(c, a []float32, b *Panels, l int, s tile) {
 	s.ldb, s.step = t.width, b.units
-	t.pass(c, a, b.v[l*t.width:], s)
+	t.runTileRow(c, a, b.v[l*t.width:], s)
 }
 
 func (g *Gemm) columnsTN(c []float32, ldc int, a, b []float32, m, n, k int) {
 	t := g.level.tiling()
-	run := t.pass // at AVX2, tiling.pass itself decides whether to use the column kernels
+	run := t.runTileRow // at AVX2, tiling.runTileRow itself decides whether to use the column kernels
 	if t.level == AVX512 {
 		run = t.rowOfColumns
 	}
@@ -153,7 +153,7 @@ func (g *Gemm) columnsTN(c []float32, ldc int, a, b []float32, m, n, k int) {
 }
 
 func (g *Gemm) partNN(c []float32, ldc int, a []float32, b *Panels, m int, part Part, start []float32) {
-	t, k, n, step := g.level.tiling(), part.Rows, part.Columns, g.level.width()*b.units
+	t, k, n, step := g.level.tiling(), part.Rows, part.Columns, g.level.panelWidth()*b.units
 	if start == nil {
 		start = g.noBias(n)
 	}

@@ -62,7 +62,7 @@ func (f form) sum(s float32, k int, a, b func(l int) float32) float32 {
 	return s
 }
 
-// checkPanels checks that Dense, Back and WeightGrad give the same bits as their documented orders of summation.
+// checkPanels checks that Dense, InputGradient and WeightGrad give the same bits as their documented orders of summation.
 func checkPanels(t interface{ Fatalf(string, ...any) }, f form, r *rand.Rand, m, n, k int) []func(*testing.T) {
 	g := NewGemm(f.level)
 	a, _ := guarded(r, m*k)
@@ -99,7 +99,7 @@ func checkPanels(t interface{ Fatalf(string, ...any) }, f form, r *rand.Rand, m,
 	for at := 0; at < k; at += 6 { // fill the panels a few rows at a time
 		p.PutRows(at, b[at*n:min(at+6, k)*n])
 	}
-	g.Back(c, a, p, m, y)
+	g.InputGradient(c, a, p, m, y)
 	verify("Back", func(i, j int) float32 {
 		if y[i*n+j] <= 0 {
 			return 0
@@ -166,7 +166,7 @@ func TestPanelsPassNaN(t *testing.T) {
 				t.Fatalf("%v: column %d of a rectified layer is %v, its bias %v", f, j, v, bias[j])
 			}
 		}
-		g.Back(c, a, p, m, y)
+		g.InputGradient(c, a, p, m, y)
 		for i, v := range c {
 			want := float32(k * (i%n%3 - 1))
 			if y[i] <= 0 {

@@ -4,14 +4,14 @@ package kernel
 
 // The functions in this file require at least one row, with at least one value.
 
-// tails returns the masks for a row's last, partial vector: a bit mask for 512-bit vectors, and a lane mask for 256-bit
+// tailMasks returns the masks for a row's last, partial vector: a bit mask for 512-bit vectors, and a lane mask for 256-bit
 // vectors.
-func tails(dim int) (bits uint32, lanes *int32) {
+func tailMasks(dim int) (bits uint32, lanes *int32) {
 	return 1<<(dim%16) - 1, &masks256[8-dim%8]
 }
 
 func gatherRowsAt(l Level, dst []float32, r *Rows) {
-	bits, lanes := tails(r.Dim)
+	bits, lanes := tailMasks(r.Dim)
 	if l == AVX512 {
 		gatherRows512(&dst[0], &r.V[0], &r.Index[0], &r.X[0], len(r.Index), 4*r.Stride, r.Dim, bits)
 		return
@@ -20,7 +20,7 @@ func gatherRowsAt(l Level, dst []float32, r *Rows) {
 }
 
 func sumFactorsAt(l Level, sum, squares, dst []float32, r *Rows) {
-	bits, lanes := tails(r.Dim)
+	bits, lanes := tailMasks(r.Dim)
 	switch {
 	case l == AVX512 && dst == nil:
 		sumFactors512(&sum[0], &squares[0], &r.V[0], &r.Index[0], &r.X[0], len(r.Index), 4*r.Stride, r.Dim, bits)
@@ -34,7 +34,7 @@ func sumFactorsAt(l Level, sum, squares, dst []float32, r *Rows) {
 }
 
 func dotRowsAt(l Level, dst, q []float32, r *Rows) {
-	bits, lanes := tails(r.Dim)
+	bits, lanes := tailMasks(r.Dim)
 	if l == AVX512 {
 		dotRows512(&dst[0], &q[0], &r.V[0], &r.Index[0], len(r.Index), 4*r.Stride, r.Dim, bits)
 		return
@@ -43,7 +43,7 @@ func dotRowsAt(l Level, dst, q []float32, r *Rows) {
 }
 
 func scatterRowsAt(l Level, r *Rows, d []float32, stride int) {
-	bits, lanes := tails(r.Dim)
+	bits, lanes := tailMasks(r.Dim)
 	if l == AVX512 {
 		scatterRows512(&r.V[0], &d[0], &r.Index[0], &r.X[0], len(r.Index), 4*r.Stride, 4*stride, r.Dim, bits)
 		return
@@ -52,7 +52,7 @@ func scatterRowsAt(l Level, r *Rows, d []float32, stride int) {
 }
 
 func scatterFactorsAt(l Level, grads []float32, r *Rows, sum []float32, scale float32, d []float32, stride int) {
-	bits, lanes := tails(r.Dim)
+	bits, lanes := tailMasks(r.Dim)
 	switch {
 	case l == AVX512 && d == nil:
 		scatterFactors512(&grads[0], &r.V[0], &sum[0], &r.Index[0], &r.X[0], len(r.Index), 4*r.Stride, r.Dim, scale, bits)
@@ -66,7 +66,7 @@ func scatterFactorsAt(l Level, grads []float32, r *Rows, sum []float32, scale fl
 }
 
 func sumGroupsAt(l Level, dst, src []float32, rows []int32, width int) {
-	bits, lanes := tails(width)
+	bits, lanes := tailMasks(width)
 	if l == AVX512 {
 		sumGroups512(&dst[0], &src[0], &rows[0], len(rows), width, bits)
 		return
@@ -75,7 +75,7 @@ func sumGroupsAt(l Level, dst, src []float32, rows []int32, width int) {
 }
 
 func addSharedAt(l Level, dst []float32, ldc, width int, from []Shared) {
-	bits, lanes := tails(width)
+	bits, lanes := tailMasks(width)
 	n := len(from[0].Of.rows)
 	for len(from) > 0 {
 		var v [8]*float32

@@ -55,7 +55,7 @@ func TestRowsAreTheirParts(t *testing.T) {
 				for j := range n {
 					wantNorms[j] = level.Dot(dst[j*dim:(j+1)*dim], dst[j*dim:(j+1)*dim])
 				}
-				level.Squares(norms, dst)
+				level.SquaredNorms(norms, dst)
 				sameBits(t, level, "squares of rows", norms, wantNorms)
 
 				level.DotRows(norms, sum, rows)

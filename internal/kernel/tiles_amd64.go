@@ -64,8 +64,8 @@ func kernel512(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask uin
 	}
 }
 
-// kernel512h runs the AVX-512 micro-kernel for an mr × 16·nv tile, on operands that hold k pairs of bfloat16 values.
-func kernel512h(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask uint32) {
+// kernel512BF16 runs the AVX-512 micro-kernel for an mr × 16·nv tile, on operands that hold k pairs of bfloat16 values.
+func kernel512BF16(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask uint32) {
 	switch nv<<4 | mr {
 	case 1<<4 | 1:
 		gemm512x1x1h(c, a, b, k, ldc, ras, cas, ldb, mask)

@@ -29,8 +29,8 @@ func (l Level) Dot(a, b []float32) float32 {
 	return s
 }
 
-// Squares writes the dot product of each row of x with itself to dst. x holds len(dst) contiguous rows.
-func (l Level) Squares(dst, x []float32) {
+// SquaredNorms writes the dot product of each row of x with itself to dst. x holds len(dst) contiguous rows.
+func (l Level) SquaredNorms(dst, x []float32) {
 	if len(dst) == 0 {
 		checkLen("Squares", len(x), 0)
 		return

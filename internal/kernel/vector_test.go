@@ -178,7 +178,7 @@ func TestLengthsAreChecked(t *testing.T) {
 	two, three := make([]float32, 2), make([]float32, 3)
 	for name, f := range map[string]func(){
 		"Dot":         func() { level.Dot(two, three) },
-		"Squares":     func() { level.Squares(two, three) },
+		"Squares":     func() { level.SquaredNorms(two, three) },
 		"Axpy":        func() { level.Axpy(three, 1, two) },
 		"AxpySquares": func() { level.AxpySquares(two, three, 1, two) },
 		"Add":         func() { level.Add(two, three) },

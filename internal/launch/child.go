@@ -30,10 +30,10 @@ type Command struct {
 	Logs    io.Writer // receives a copy of the node's log; may be nil
 }
 
-// Child is a node in a child process. Stop shuts it down, and Kill simulates a crash. It is safe for concurrent use.
+// ChildNode is a node in a child process. Stop shuts it down, and Kill simulates a crash. It is safe for concurrent use.
 //
 // Submit, Await and AwaitRows require a ready node without TLS.
-type Child struct {
+type ChildNode struct {
 	*process.Process
 	waiter
 
@@ -43,7 +43,7 @@ type Child struct {
 }
 
 // StartChild starts a node's process. It does not wait until the node is ready. The caller must call Stop or Kill.
-func StartChild(c Command) (*Child, error) {
+func StartChild(c Command) (*ChildNode, error) {
 	line := slices.Concat(c.Wrapper, []string{c.Program, "start", "--json", "--data-dir", c.DataDir}, c.Flags)
 	if !slices.Contains(c.Flags, "--listen") {
 		line = append(line, "--listen", freePort)
@@ -52,13 +52,13 @@ func StartChild(c Command) (*Child, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Child{Process: p}
+	n := &ChildNode{Process: p}
 	n.waiter = waiter{done: p.Done(), exit: p.Err, status: n.status}
 	return n, nil
 }
 
 // Ready waits until the node's roles are running. An error includes the end of the node's log.
-func (n *Child) Ready(ctx context.Context) error {
+func (n *ChildNode) Ready(ctx context.Context) error {
 	var info node.Info
 	if err := n.Process.Ready(ctx, &info); err != nil {
 		return fmt.Errorf("%w\n%s", err, n.Tail(20))
@@ -70,14 +70,14 @@ func (n *Child) Ready(ctx context.Context) error {
 }
 
 // Info returns the node's addresses. It is valid once Ready has succeeded.
-func (n *Child) Info() node.Info {
+func (n *ChildNode) Info() node.Info {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.info
 }
 
 // Submit waits until a trainer leads, and starts the job that the text of a job file describes.
-func (n *Child) Submit(ctx context.Context, yaml []byte) error {
+func (n *ChildNode) Submit(ctx context.Context, yaml []byte) error {
 	c, err := n.client()
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func (n *Child) Submit(ctx context.Context, yaml []byte) error {
 	})
 }
 
-func (n *Child) status(ctx context.Context, job string) (jobs.Status, error) {
+func (n *ChildNode) status(ctx context.Context, job string) (jobs.Status, error) {
 	c, err := n.client()
 	if err != nil {
 		return jobs.Status{}, err
@@ -100,7 +100,7 @@ func (n *Child) status(ctx context.Context, job string) (jobs.Status, error) {
 }
 
 // client returns a client of the node. Its connection is closed when the process ends.
-func (n *Child) client() (*api.Client, error) {
+func (n *ChildNode) client() (*api.Client, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.api != nil {

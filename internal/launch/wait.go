@@ -67,14 +67,14 @@ func (w *waiter) poll(ctx context.Context, event string, check func() (bool, err
 		select {
 		case <-tick.C:
 		case <-w.done:
-			return w.ended(event)
+			return w.earlyExitError(event)
 		case <-ctx.Done():
 			return fmt.Errorf("the wait for the node ended before %s: %w", event, ctx.Err())
 		}
 	}
 }
 
-// ended returns the error for a node that ended before the given event.
-func (w *waiter) ended(event string) error {
+// earlyExitError returns the error for a node that ended before the given event.
+func (w *waiter) earlyExitError(event string) error {
 	return fmt.Errorf("the node ended before %s: %w", event, cmp.Or(w.exit(), tidemill.ErrUnavailable))
 }

@@ -21,7 +21,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	m.Run()
 }
 
@@ -73,7 +73,7 @@ func costOf(rows int64, f func()) cost {
 // Allocations hardly depend on the machine, so they can guard speed where time cannot be measured. The limits are 1.3
 // to 1.9 times the counts, more where work is paced by the clock. One more allocation per cell exceeds each of them.
 func TestAllocationsPerRow(t *testing.T) {
-	testrun.Slow(t, "it needs enough rows to outweigh the start of a node")
+	testrun.SkipUnlessSlow(t, "it needs enough rows to outweigh the start of a node")
 	const rows = 60_000
 	name := written(t, "clicks", 0, rows)
 	train := func(job bench.ClicksJobConfig) func(*testing.T) cost {
@@ -105,7 +105,7 @@ func TestAllocationsPerRow(t *testing.T) {
 		{"learn", cost{55, 42_000}, func(t *testing.T) cost {
 			o := learn.Options{
 				Target: connect.Target{DataDir: t.TempDir()}, Node: clitest.NodeOptions(t), Exit: true, NoJobFile: true,
-				Table: tableload.Config{Files: []string{name}}, Job: jobfile.Minimal{Label: "clicked", Delay: jobfile.Delay{Delay: tidemill.Delay{Forever: true}}},
+				Table: tableload.Config{Files: []string{name}}, Job: jobfile.MinimalJob{Label: "clicked", Delay: jobfile.DelayFlag{Delay: tidemill.Delay{Forever: true}}},
 			}
 			return costOf(rows, func() {
 				if err := learn.Run(t.Context(), o, func(*learn.Result) error { return nil }); err != nil {

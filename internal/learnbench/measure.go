@@ -53,7 +53,7 @@ func (b *benchmark) measure(ctx context.Context, system string, in input) (*meas
 		return b.measureLearn(ctx, in)
 	}
 	script := filepath.Join(b.env.Scripts, "whole_file.py")
-	out, _, err := process.Measure(ctx, b.env.Python, script, system, in.train, in.test, "--label", in.Label, "--texts", strings.Join(in.Texts, ","))
+	out, _, err := process.RunAndMeasure(ctx, b.env.Python, script, system, in.train, in.test, "--label", in.Label, "--texts", strings.Join(in.Texts, ","))
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (b *benchmark) measureLearn(ctx context.Context, in input) (_ *measurement,
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	out, used, err := process.Measure(ctx, b.Binary, "learn", in.train, "--label", in.Label, "--exit", "--no-job-file", "--json", "--data-dir", dir)
+	out, used, err := process.RunAndMeasure(ctx, b.Binary, "learn", in.train, "--label", in.Label, "--exit", "--no-job-file", "--json", "--data-dir", dir)
 	if err != nil {
 		return nil, err
 	}

@@ -80,7 +80,7 @@ func Run(ctx context.Context, cfg Config) (*report.Report, error) {
 	}
 	for _, t := range tables {
 		for _, format := range cfg.Formats {
-			if err := b.compare(ctx, t, format); err != nil {
+			if err := b.measureAllSystems(ctx, t, format); err != nil {
 				return nil, err
 			}
 		}
@@ -96,8 +96,8 @@ type benchmark struct {
 	report *report.Report
 }
 
-// locksOf returns the lock files with the packages that a system needs.
-func locksOf(system string) []string {
+// lockFiles returns the lock files with the packages that a system needs.
+func lockFiles(system string) []string {
 	switch system {
 	case Own:
 		return nil
@@ -111,7 +111,7 @@ func locksOf(system string) []string {
 func (b *benchmark) install(ctx context.Context) (err error) {
 	var locks []string
 	for _, s := range b.Systems {
-		locks = append(locks, locksOf(s)...)
+		locks = append(locks, lockFiles(s)...)
 	}
 	slices.Sort(locks)
 	if len(locks) == 0 {
@@ -121,7 +121,7 @@ func (b *benchmark) install(ctx context.Context) (err error) {
 		return err
 	}
 	b.Systems = slices.DeleteFunc(slices.Clone(b.Systems), func(s string) bool {
-		for _, lock := range locksOf(s) {
+		for _, lock := range lockFiles(s) {
 			if err := b.env.Missing[lock]; err != nil {
 				b.report.Note(fmt.Sprintf("%s did not run: %v", s, err))
 				return true
@@ -138,8 +138,8 @@ type input struct {
 	train, test string
 }
 
-// compare writes a table in one format, and measures all systems on it.
-func (b *benchmark) compare(ctx context.Context, t Table, format string) error {
+// measureAllSystems writes a table in one format, and measures all systems on it.
+func (b *benchmark) measureAllSystems(ctx context.Context, t Table, format string) error {
 	in := input{t, filepath.Join(b.Dir, t.Name+"."+format), filepath.Join(b.Dir, "later."+format)}
 	defer os.Remove(in.train)
 	defer os.Remove(in.test)

@@ -38,8 +38,8 @@ func Tables() []Table {
 	}
 	return []Table{
 		{Name: "clicks", Label: "clicked", Fewer: 1, rows: clicks},
-		{Name: "reviews", Label: "liked", Fewer: 10, Texts: []string{"review"}, rows: reviews},
-		{Name: "catalog", Label: "department", Fewer: 50, Texts: []string{"title"}, rows: catalog},
+		{Name: "reviews", Label: "liked", Fewer: 10, Texts: []string{"review"}, rows: generateReviews},
+		{Name: "catalog", Label: "department", Fewer: 50, Texts: []string{"title"}, rows: generateCatalog},
 	}
 }
 
@@ -106,21 +106,23 @@ func generate(fields []arrow.Field, seed uint64, first int64, n int, row func(*r
 	return b.NewRecordBatch()
 }
 
-func text(name string) arrow.Field { return arrow.Field{Name: name, Type: arrow.BinaryTypes.String} }
-func number(name string) arrow.Field {
+func textField(name string) arrow.Field {
+	return arrow.Field{Name: name, Type: arrow.BinaryTypes.String}
+}
+func numberField(name string) arrow.Field {
 	return arrow.Field{Name: name, Type: arrow.PrimitiveTypes.Float64}
 }
 
 // zipf draws one of n ranks. The chance of rank r is about proportional to 1/(r+1).
 func zipf(r *rand.Rand, n int) int { return min(n-1, int(math.Pow(float64(n+1), r.Float64()))-1) }
 
-// effect returns a fixed number between -1 and 1 for each value of each column.
-func effect(seed uint64, column, value int) float64 {
+// valueEffect returns a fixed number between -1 and 1 for each value of each column.
+func valueEffect(seed uint64, column, value int) float64 {
 	return float64(tidemill.Mix(tidemill.Mix(seed+uint64(column))+uint64(value))>>11)/(1<<52) - 1
 }
 
-// word returns a distinct pronounceable word for each rank. Frequent words are short.
-func word(rank int) string {
+// wordForRank returns a distinct pronounceable word for each rank. Frequent words are short.
+func wordForRank(rank int) string {
 	const consonants, vowels = "bdfgklmnprstvz", "aeiou"
 	var w []byte
 	for rank++; rank > 0; rank /= len(consonants) * len(vowels) {
@@ -129,35 +131,35 @@ func word(rank int) string {
 	return string(w)
 }
 
-func cents(x float64) float64 { return math.Round(100*x) / 100 }
+func roundToCents(x float64) float64 { return math.Round(100*x) / 100 }
 
-// reviews generates texts of 10 to 70 words from a vocabulary of 20,000. The words, the product and the price determine
+// generateReviews generates texts of 10 to 70 words from a vocabulary of 20,000. The words, the product and the price determine
 // the chance of a positive label.
-func reviews(seed uint64, first int64, n int) arrow.RecordBatch {
-	fields := []arrow.Field{text("liked"), text("product"), text("user"), number("price"), text("review")}
+func generateReviews(seed uint64, first int64, n int) arrow.RecordBatch {
+	fields := []arrow.Field{textField("liked"), textField("product"), textField("user"), numberField("price"), textField("review")}
 	return generate(fields, seed, first, n, func(r *rand.Rand) []any {
 		product, size := zipf(r, 5000), r.NormFloat64()
 		words, mood := make([]string, 10+r.IntN(61)), 0.0
 		for i := range words {
 			rank := zipf(r, 20_000)
-			words[i] = word(rank)
+			words[i] = wordForRank(rank)
 			if rank >= 20 { // the 20 most frequent words have no effect on the label
-				mood += effect(seed, 0, rank)
+				mood += valueEffect(seed, 0, rank)
 			}
 		}
-		score := 4*mood/math.Sqrt(float64(len(words))) + effect(seed, 1, product) - 0.4*size
+		score := 4*mood/math.Sqrt(float64(len(words))) + valueEffect(seed, 1, product) - 0.4*size
 		liked := strconv.FormatBool(r.Float64() < 1/(1+math.Exp(-score)))
-		return []any{liked, fmt.Sprint("p", product), fmt.Sprint("u", zipf(r, 100_000)), cents(math.Exp(3 + size)), strings.Join(words, " ") + "."}
+		return []any{liked, fmt.Sprint("p", product), fmt.Sprint("u", zipf(r, 100_000)), roundToCents(math.Exp(3 + size)), strings.Join(words, " ") + "."}
 	})
 }
 
 // departments is the number of classes in the table catalog.
 const departments = 20
 
-// catalog generates products in 20 departments of different sizes. Each department prefers some words and brands, and
+// generateCatalog generates products in 20 departments of different sizes. Each department prefers some words and brands, and
 // has its own typical price and weight.
-func catalog(seed uint64, first int64, n int) arrow.RecordBatch {
-	fields := []arrow.Field{text("department"), text("title"), text("brand"), text("country"), number("price"), number("weight")}
+func generateCatalog(seed uint64, first int64, n int) arrow.RecordBatch {
+	fields := []arrow.Field{textField("department"), textField("title"), textField("brand"), textField("country"), numberField("price"), numberField("weight")}
 	return generate(fields, seed, first, n, func(r *rand.Rand) []any {
 		class := min(r.IntN(departments), r.IntN(2*departments))
 		// draw returns one of n values, which with the given chance is among the department's favourites.
@@ -169,10 +171,10 @@ func catalog(seed uint64, first int64, n int) arrow.RecordBatch {
 		}
 		words := make([]string, 3+r.IntN(8))
 		for i := range words {
-			words[i] = word(draw(10_000, 0.2))
+			words[i] = wordForRank(draw(10_000, 0.2))
 		}
-		price := math.Exp(3 + effect(seed, 2, class) + r.NormFloat64())
-		weight := math.Exp(1 + 2*effect(seed, 3, class) + r.NormFloat64())
-		return []any{fmt.Sprint("d", class), strings.Join(words, " "), fmt.Sprint("b", draw(2000, 0.3)), fmt.Sprint("c", zipf(r, 40)), cents(price), cents(weight)}
+		price := math.Exp(3 + valueEffect(seed, 2, class) + r.NormFloat64())
+		weight := math.Exp(1 + 2*valueEffect(seed, 3, class) + r.NormFloat64())
+		return []any{fmt.Sprint("d", class), strings.Join(words, " "), fmt.Sprint("b", draw(2000, 0.3)), fmt.Sprint("c", zipf(r, 40)), roundToCents(price), roundToCents(weight)}
 	})
 }

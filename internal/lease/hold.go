@@ -8,13 +8,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Hold acquires the lease and calls work, whose context is cancelled when ctx ends or the lease is lost. The lease is
-// held until work returns, even after ctx has ended, and is then released. Use Hold instead of Run.
+// RunWhileHeld acquires the lease and calls work, whose context is cancelled when ctx ends or the lease is lost. The lease is
+// held until work returns, even after ctx has ended, and is then released. Use RunWhileHeld instead of Run.
 //
-// Hold returns the result of work. If the lease is never acquired, Hold returns nil if ctx ended, an error that wraps
+// Hold returns the result of work. If the lease is never acquired, RunWhileHeld returns nil if ctx ended, an error that wraps
 // tidemill.ErrExists if another process held the lease for all of patience, or the error that prevented acquisition. A
 // patience of 0 waits indefinitely.
-func (s *Session) Hold(ctx context.Context, patience time.Duration, work func(ctx context.Context) error) error {
+func (s *Session) RunWhileHeld(ctx context.Context, patience time.Duration, work func(ctx context.Context) error) error {
 	held, release := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan error, 1)
 	go func() { done <- s.Run(held) }()

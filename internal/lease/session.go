@@ -199,7 +199,7 @@ func (s *Session) acquire(ctx context.Context) (uint64, error) {
 		s.mu.Unlock()
 		ttl := s.cfg.TTL()
 		actx, cancel := context.WithTimeout(ctx, ttl-s.cfg.Margin)
-		rev, err := s.lasting(ttl).Create(actx, s.key, value)
+		rev, err := s.storeWithTTL(ttl).Create(actx, s.key, value)
 		cancel()
 		var wait time.Duration
 		switch {
@@ -319,11 +319,11 @@ func (s *Session) update(ctx context.Context, value []byte, rev uint64, ttl time
 		context.AfterFunc(uctx, func() { t.Stop() })
 	})
 	defer stop()
-	return s.lasting(ttl).Update(uctx, s.key, value, rev)
+	return s.storeWithTTL(ttl).Update(uctx, s.key, value, rev)
 }
 
-// lasting returns a view of the store that writes entries with the given TTL.
-func (s *Session) lasting(ttl time.Duration) Store {
+// storeWithTTL returns a view of the store that writes entries with the given TTL.
+func (s *Session) storeWithTTL(ttl time.Duration) Store {
 	if ttl == s.store.TTL() {
 		return s.store
 	}

@@ -434,7 +434,7 @@ func TestSessionHold(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return s.Hold(ctx, patience, func(ctx context.Context) error { return work(ctx, s) })
+			return s.RunWhileHeld(ctx, patience, func(ctx context.Context) error { return work(ctx, s) })
 		}
 		failed := errors.New("failed")
 		if err := hold(t.Context(), 0, func(context.Context, *lease.Session) error { return failed }); !errors.Is(err, failed) {

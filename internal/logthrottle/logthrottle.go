@@ -1,6 +1,6 @@
 // Package logthrottle rate-limits repeated warnings and errors. Of identical messages, one per
 // minute is logged, with the number of repeats. Other records pass unchanged, unless
-// their context is marked with Frequent.
+// their context is marked with ThrottleAllLevels.
 package logthrottle
 
 import (
@@ -20,18 +20,20 @@ const (
 
 // New returns a rate-limiting handler that passes records on to next.
 func New(next slog.Handler) slog.Handler {
-	return &handler{next: next, recent: &history{lines: map[string]*line{}}}
+	return &handler{next: next, recent: &recentMessages{lines: map[string]*messageState{}}}
 }
 
-type frequent struct{}
+type throttleAllKey struct{}
 
-// Frequent returns a context whose records are rate-limited at any level.
-func Frequent(ctx context.Context) context.Context { return context.WithValue(ctx, frequent{}, true) }
+// ThrottleAllLevels returns a context whose records are rate-limited at any level.
+func ThrottleAllLevels(ctx context.Context) context.Context {
+	return context.WithValue(ctx, throttleAllKey{}, true)
+}
 
 type handler struct {
 	next   slog.Handler
-	recent *history // recent messages, shared by all handlers derived from one call of New
-	with   string   // attributes and groups that this handler adds to each record, as text
+	recent *recentMessages // recent messages, shared by all handlers derived from one call of New
+	with   string          // attributes and groups that this handler adds to each record, as text
 }
 
 // Enabled implements slog.Handler.
@@ -53,7 +55,7 @@ var varies = regexp.MustCompile(`:[0-9]{4,5}\b|(?i:request ?id|host ?id)[:=] ?[^
 
 // Handle implements slog.Handler.
 func (h *handler) Handle(ctx context.Context, r slog.Record) error {
-	if r.Level < slog.LevelWarn && ctx.Value(frequent{}) == nil {
+	if r.Level < slog.LevelWarn && ctx.Value(throttleAllKey{}) == nil {
 		return h.next.Handle(ctx, r)
 	}
 	var text strings.Builder
@@ -73,20 +75,20 @@ func (h *handler) Handle(ctx context.Context, r slog.Record) error {
 	return h.next.Handle(ctx, r)
 }
 
-// history tracks recently logged messages.
-type history struct {
+// recentMessages tracks recently logged messages.
+type recentMessages struct {
 	mu    sync.Mutex
-	lines map[string]*line // state of each message, by its text; guarded by mu
+	lines map[string]*messageState // state of each message, by its text; guarded by mu
 }
 
-type line struct {
+type messageState struct {
 	at         time.Time // time when the message was last logged
 	suppressed int       // number of repeats that were suppressed since the message was last logged
 }
 
 // record registers an occurrence of a message. quiet is true if the message was logged within the last minute.
 // Otherwise more is the number of repeats suppressed since it was last logged.
-func (m *history) record(text string, at time.Time) (more int, quiet bool) {
+func (m *recentMessages) record(text string, at time.Time) (more int, quiet bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l := m.lines[text]
@@ -99,6 +101,6 @@ func (m *history) record(text string, at time.Time) (more int, quiet bool) {
 	} else if len(m.lines) >= maxMessages {
 		clear(m.lines)
 	}
-	m.lines[text] = &line{at: at}
+	m.lines[text] = &messageState{at: at}
 	return more, false
 }

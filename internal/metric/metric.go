@@ -9,9 +9,9 @@ func LogLoss(p, floor float64) float64 { return -math.Log(min(max(p, floor), 1))
 // BinaryLogLoss returns the log loss of probability p for a label y in [0, 1]. p must lie strictly between 0 and 1.
 func BinaryLogLoss(p, y float64) float64 { return -(y*math.Log(p) + (1-y)*math.Log1p(-p)) }
 
-// Entropy returns the log loss of the constant baseline, which predicts the class frequencies. weights holds the weight
+// BaselineLogLoss returns the log loss of the constant baseline, which predicts the class frequencies. weights holds the weight
 // of each class, and total is their sum.
-func Entropy(weights []float64, total float64) float64 {
+func BaselineLogLoss(weights []float64, total float64) float64 {
 	loss := 0.0
 	for _, w := range weights {
 		if w > 0 && w < total {
@@ -21,16 +21,16 @@ func Entropy(weights []float64, total float64) float64 {
 	return loss
 }
 
-// A Ranking accumulates the AUC and the average precision of rows that are added in descending order of score. The zero
+// A AUCAccumulator accumulates the AUC and the average precision of rows that are added in descending order of score. The zero
 // value is an empty ranking.
-type Ranking struct {
+type AUCAccumulator struct {
 	positive, negative float64 // weights of the rows added so far
 	ordered            float64 // weight of the pairs whose positive row has the higher score; ties count half
 	precision          float64 // sum over the positive rows of the precision at their score
 }
 
 // Add adds the rows that share the next lower score, given the weights of the positive and the negative ones.
-func (r *Ranking) Add(positive, negative float64) {
+func (r *AUCAccumulator) Add(positive, negative float64) {
 	r.ordered += negative * (r.positive + positive/2)
 	r.positive, r.negative = r.positive+positive, r.negative+negative
 	if positive > 0 {
@@ -40,14 +40,16 @@ func (r *Ranking) Add(positive, negative float64) {
 
 // AUC returns the area under the ROC curve: the probability that a positive row scores above a negative one. ok is
 // false unless both classes occur.
-func (r *Ranking) AUC() (auc float64, ok bool) { return share(r.ordered, r.positive*r.negative) }
-
-// AveragePrecision returns the mean precision at the scores of the positive rows. ok is false if there are none.
-func (r *Ranking) AveragePrecision() (precision float64, ok bool) {
-	return share(r.precision, r.positive)
+func (r *AUCAccumulator) AUC() (auc float64, ok bool) {
+	return safeRatio(r.ordered, r.positive*r.negative)
 }
 
-func share(part, whole float64) (float64, bool) {
+// AveragePrecision returns the mean precision at the scores of the positive rows. ok is false if there are none.
+func (r *AUCAccumulator) AveragePrecision() (precision float64, ok bool) {
+	return safeRatio(r.precision, r.positive)
+}
+
+func safeRatio(part, whole float64) (float64, bool) {
 	if whole <= 0 {
 		return 0, false
 	}

@@ -14,8 +14,8 @@ func TestLogLoss(t *testing.T) {
 		{LogLoss(1.5, 1e-7), 0},
 		{BinaryLogLoss(0.25, 1), 2 * math.Ln2},
 		{BinaryLogLoss(0.75, 0), 2 * math.Ln2},
-		{Entropy([]float64{2, 0, 1, 1}, 4), 1.5 * math.Ln2},
-		{Entropy([]float64{0, 3}, 3), 0},
+		{BaselineLogLoss([]float64{2, 0, 1, 1}, 4), 1.5 * math.Ln2},
+		{BaselineLogLoss([]float64{0, 3}, 3), 0},
 	} {
 		if !(math.Abs(c.got-c.want) <= 1e-12) {
 			t.Errorf("got %v, want %v", c.got, c.want)
@@ -27,7 +27,7 @@ func TestLogLoss(t *testing.T) {
 func TestAUCCountsPairs(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		counts := rapid.SliceOfN(rapid.SliceOfN(rapid.IntRange(0, 5), 2, 2), 0, 20).Draw(t, "positives and negatives by descending score")
-		var r Ranking
+		var r AUCAccumulator
 		var ordered, pairs float64
 		for i, a := range counts {
 			r.Add(float64(a[0]), float64(a[1]))
@@ -48,7 +48,7 @@ func TestAUCCountsPairs(t *testing.T) {
 }
 
 func TestAveragePrecision(t *testing.T) {
-	var r Ranking
+	var r AUCAccumulator
 	r.Add(0, 1)
 	if _, ok := r.AveragePrecision(); ok {
 		t.Error("a ranking without positive rows has an average precision")

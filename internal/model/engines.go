@@ -45,16 +45,16 @@ func FindGPUs() bool { return cuda.Again() }
 
 // EngineOf returns the name of the engine that a spec uses.
 func EngineOf(s *tidemill.Spec) string {
-	if a, ok := engine.AbilityOf(s.Engine); ok {
+	if a, ok := engine.CapabilitiesOf(s.Engine); ok {
 		return a.Name
 	}
 	return s.Engine
 }
 
-// Isolated reports whether the spec's engine runs code that may crash its process. A role that must survive such a
+// NeedsIsolation reports whether the spec's engine runs code that may crash its process. A role that must survive such a
 // crash runs the engine in a separate process. Isolated loads no library.
-func Isolated(s *tidemill.Spec) bool {
-	a, _ := engine.AbilityOf(s.Engine)
+func NeedsIsolation(s *tidemill.Spec) bool {
+	a, _ := engine.CapabilitiesOf(s.Engine)
 	return a.Isolated
 }
 
@@ -75,10 +75,10 @@ func Driver(s *tidemill.Spec) (engine.Driver, error) {
 	return d, d.Err
 }
 
-// accelerated returns the GPU driver, and reports whether it computes the gradients of s instead of the spec's engine.
+// gpuDriverFor returns the GPU driver, and reports whether it computes the gradients of s instead of the spec's engine.
 // A profile in o pins the job to GPUs or CPUs. Without a profile, GPUs are used if they are available or if the spec
 // requires them. If they are required but missing, the Stepper returns the error.
-func accelerated(s *tidemill.Spec, o *engine.Options) (engine.Driver, bool) {
+func gpuDriverFor(s *tidemill.Spec, o *engine.Options) (engine.Driver, bool) {
 	may, must := engine.GPUs(s)
 	pinned := strings.HasPrefix(o.Profile, tidemill.OnGPUs)
 	if !o.Gradients || !may {

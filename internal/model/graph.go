@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// CompileIn compiles a spec with options, after reading the files that the spec refers to from the object store.
-func CompileIn(ctx context.Context, b *blob.Bucket, spec *tidemill.Spec, schema *arrow.Schema, o engine.Options) (*Model, error) {
+// CompileFromStore compiles a spec with options, after reading the files that the spec refers to from the object store.
+func CompileFromStore(ctx context.Context, b *blob.Bucket, spec *tidemill.Spec, schema *arrow.Schema, o engine.Options) (*Model, error) {
 	if sum := spec.Architecture.Graph; sum != "" {
 		var err error
 		if o.Graph, err = snapshot.ReadGraph(ctx, b, sum); err != nil {
@@ -24,7 +24,7 @@ func CompileIn(ctx context.Context, b *blob.Bucket, spec *tidemill.Spec, schema 
 	if err := foreign.HoldFiles(ctx, spec, func(ctx context.Context, sum string) ([]byte, error) { return snapshot.ReadGraph(ctx, b, sum) }); err != nil {
 		return nil, err
 	}
-	return CompileFor(spec, schema, o)
+	return CompileWithOptions(spec, schema, o)
 }
 
 // Keyed reports whether a training step needs a key for each example (engine.Inputs.Keys), as dropout does.
@@ -35,7 +35,7 @@ func (m *Model) Keyed() bool {
 	return m.Spec.Architecture.Dropout > 0
 }
 
-// TensorRule returns the update rule of a dense tensor. An engine that implements engine.Learner supplies its own rule.
+// TensorRule returns the update rule of a dense tensor. An engine that implements engine.StatefulModel supplies its own rule.
 // A moving statistic of an exported graph is updated with its momentum. All other tensors use the optimizer m.Dense.
 func (m *Model) TensorRule(tensor int) optim.Rule {
 	if l := m.learner(); l != nil {

@@ -36,31 +36,31 @@ type Model struct {
 	spare func() (engine.Model, error)
 }
 
-// Spare returns a CPU model with the same parameters, as a fallback if the device of Engine fails. It returns nil if
+// CPUFallback returns a CPU model with the same parameters, as a fallback if the device of Engine fails. It returns nil if
 // the job requires its device, or is pinned to a numeric profile.
-func (m *Model) Spare() (engine.Model, error) {
+func (m *Model) CPUFallback() (engine.Model, error) {
 	if m.spare == nil {
 		return nil, nil
 	}
 	return m.spare()
 }
 
-// Learns reports whether the model has learned state besides its parameters, such as feature statistics. If so, one
-// shard of the job (the home shard) keeps that state as an engine.Learned, and the transformation of rows depends on
+// HasLearnedState reports whether the model has learned state besides its parameters, such as feature statistics. If so, one
+// shard of the job (the home shard) keeps that state as an engine.LearnedState, and the transformation of rows depends on
 // it.
-func (m *Model) Learns() bool { return m.learner() != nil || m.Plan.Learns() }
+func (m *Model) HasLearnedState() bool { return m.learner() != nil || m.Plan.HasLearnedState() }
 
-// Solves reports whether the model's learned state belongs to its engine, rather than to its feature transforms.
-func (m *Model) Solves() bool { return m.learner() != nil }
+// EngineOwnsState reports whether the model's learned state belongs to its engine, rather than to its feature transforms.
+func (m *Model) EngineOwnsState() bool { return m.learner() != nil }
 
-// learner returns the engine as an engine.Learner, or nil if it is not one.
-func (m *Model) learner() engine.Learner {
-	l, _ := m.Engine.(engine.Learner)
+// learner returns the engine as an engine.StatefulModel, or nil if it is not one.
+func (m *Model) learner() engine.StatefulModel {
+	l, _ := m.Engine.(engine.StatefulModel)
 	return l
 }
 
 // NewLearned returns the initial learned state. The state is empty if the model learns only parameters.
-func (m *Model) NewLearned() engine.Learned {
+func (m *Model) NewLearned() engine.LearnedState {
 	if l := m.learner(); l != nil {
 		return l.NewLearned()
 	}
@@ -68,7 +68,7 @@ func (m *Model) NewLearned() engine.Learned {
 }
 
 // LoadLearned decodes the output of Learned.AppendBinary, or returns an error that wraps tidemill.ErrCorrupt.
-func (m *Model) LoadLearned(data []byte) (engine.Learned, error) {
+func (m *Model) LoadLearned(data []byte) (engine.LearnedState, error) {
 	if l := m.learner(); l != nil {
 		return l.LoadLearned(data)
 	}
@@ -92,16 +92,16 @@ func optimizer(path string, c tidemill.OptimizerChoice) (Optimizer, error) {
 // Compile compiles spec for rows of schema. It returns an ErrInvalid error if the spec does not fit the schema, or uses
 // settings that its engine does not support.
 func Compile(spec *tidemill.Spec, schema *arrow.Schema) (*Model, error) {
-	return CompileFor(spec, schema, engine.Options{})
+	return CompileWithOptions(spec, schema, engine.Options{})
 }
 
-// CompileFor is like Compile, but takes options such as the numeric profile and the number of threads. It rejects a
+// CompileWithOptions is like Compile, but takes options such as the numeric profile and the number of threads. It rejects a
 // profile that this process does not offer with tidemill.ErrInvalid.
-func CompileFor(spec *tidemill.Spec, schema *arrow.Schema, o engine.Options) (*Model, error) {
-	isolated := o.Isolator != nil && Isolated(spec)
+func CompileWithOptions(spec *tidemill.Spec, schema *arrow.Schema, o engine.Options) (*Model, error) {
+	isolated := o.Isolator != nil && NeedsIsolation(spec)
 	driver := engine.Driver{}
 	plain := o
-	gpu, onGPU := accelerated(spec, &o)
+	gpu, onGPU := gpuDriverFor(spec, &o)
 	if !isolated { // an isolated engine's library is not loaded in this process
 		var err error
 		if driver, err = Driver(spec); err != nil {
@@ -118,7 +118,7 @@ func CompileFor(spec *tidemill.Spec, schema *arrow.Schema, o engine.Options) (*M
 	}
 	start := func(compile func(*tidemill.Spec, engine.Shape, engine.Options) (engine.Model, error), o engine.Options) (engine.Model, error) {
 		eng, err := compile(spec, plan.Shape(), o)
-		if err == nil && plan.Starts() {
+		if err == nil && plan.StartsFromLabelStats() {
 			eng = engine.NewStarting(eng, spec)
 		}
 		return eng, err
@@ -146,13 +146,13 @@ func CompileFor(spec *tidemill.Spec, schema *arrow.Schema, o engine.Options) (*M
 // transforms. The second plan is nil if the spec uses only the topic's own columns.
 func Plans(spec *tidemill.Spec, schema *arrow.Schema) (*feature.Plan, *windowed.Plan, error) {
 	var memory *windowed.Plan
-	if windowed.Needed(spec) && schema != nil {
+	if windowed.KeepsKeyState(spec) && schema != nil {
 		m, err := windowed.Compile(spec, schema, nil)
 		if err != nil {
 			return nil, nil, err
 		}
 		schema = m.Schema()
-		if len(m.Made()) > 0 {
+		if len(m.OutputColumnNames()) > 0 {
 			memory = m
 		}
 	}
@@ -177,7 +177,7 @@ func (m *Model) chooseRules() (err error) {
 		}
 	} else {
 		m.Dense.Rule = learner.TensorRule(0)
-		if m.Plan.Learns() {
+		if m.Plan.HasLearnedState() {
 			return tidemill.Invalid("architecture %s scales and buckets columns by itself", "remove standardize, quantiles and learn_rows from the features", spec.Architecture.Kind)
 		}
 	}
@@ -225,17 +225,17 @@ func (m *Model) chooseRules() (err error) {
 	return m.Layout.Validate()
 }
 
-// Decay returns the decay of the weight averages, or 0 if weights are not averaged.
-func (m *Model) Decay() float64 {
+// AveragingDecay returns the decay of the weight averages, or 0 if weights are not averaged.
+func (m *Model) AveragingDecay() float64 {
 	if m.Spec.Optimizer.Average == nil {
 		return 0
 	}
 	return m.Spec.Optimizer.Average.Decay
 }
 
-// DecayAt returns the decay of the weight averages for one update of the dense parameters. The argument is the number
+// AveragingDecayAt returns the decay of the weight averages for one update of the dense parameters. The argument is the number
 // of examples trained before that update.
-func (m *Model) DecayAt(before int64) float64 {
+func (m *Model) AveragingDecayAt(before int64) float64 {
 	if m.Spec.Optimizer.Average == nil {
 		return 0
 	}

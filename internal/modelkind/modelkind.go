@@ -26,11 +26,11 @@ const (
 // Of returns the kind of the file with the given content.
 func Of(data []byte) Kind {
 	switch {
-	case exported.Known(data):
+	case exported.HasHeader(data):
 		return Exported
-	case graphfile.Known(data):
+	case graphfile.HasHeader(data):
 		return Graph
-	case foreign.Known(data):
+	case foreign.IsModelFile(data):
 		return Foreign
 	}
 	return Unknown

@@ -72,7 +72,7 @@ func (n *Node) mayRoute(r *http.Request, v serving.Verb) (err error) {
 	case n.predictionRights(r.TLS, v) != nil:
 		err = cmp.Or(n.mayPredict(r.Context(), v, ""), n.mayPredict(r.Context(), v, model))
 	default:
-		err = n.hasRole(r, n.clients(v))
+		err = n.hasRole(r, n.rolesForModelAction(v))
 	}
 	n.auditRequest(r, err)
 	return err

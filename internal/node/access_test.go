@@ -50,7 +50,7 @@ func TestAccessByToken(t *testing.T) {
 		if err := snapshot.WriteVersion(t.Context(), n.Bucket(), predicttest.Files(t, model, 1)); err != nil {
 			t.Fatal(err)
 		}
-		chain, err := registry.Champions(n.Bucket(), model)
+		chain, err := registry.ChampionChain(n.Bucket(), model)
 		if err == nil {
 			err = registry.AppendChampion(t.Context(), chain, tidemill.Champion{Model: model, Seq: 1, Version: 1, Kind: "gate", By: "gate", Why: "test"})
 		}

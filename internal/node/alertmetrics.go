@@ -94,7 +94,7 @@ func (k alertCollector) Collect(c chan<- prometheus.Metric) {
 	c <- prometheus.MustNewConstMetric(unreached, prometheus.GaugeValue, float64(len(ids)))
 	expires := math.Inf(1)
 	if k.n.cfg.Security.TLS() {
-		if own, ok, err := k.n.cfg.Security.Own(); err == nil && ok {
+		if own, ok, err := k.n.cfg.Security.ReadOwnCert(); err == nil && ok {
 			expires = float64(own.Expires.Unix())
 		}
 	}

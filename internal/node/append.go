@@ -34,7 +34,7 @@ func (n *Node) serveAppend(w http.ResponseWriter, r *http.Request) {
 	}
 	began, topic := time.Now(), r.PathValue("topic")
 	res, err := n.appender.Append(w, r, topic)
-	n.audit(logthrottle.Frequent(r.Context()), &auditRecord{verb: callTable[routeKey+appendRoute].verb, topic: topic, from: r.RemoteAddr, tls: r.TLS, took: time.Since(began), err: err})
+	n.audit(logthrottle.ThrottleAllLevels(r.Context()), &auditRecord{verb: callTable[routeKey+appendRoute].verb, topic: topic, from: r.RemoteAddr, tls: r.TLS, took: time.Since(began), err: err})
 	if err != nil {
 		serving.Refuse(w, err)
 		return

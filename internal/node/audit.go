@@ -36,37 +36,37 @@ type auditRecord struct {
 	err                              error
 }
 
-// refused reports whether a call failed for lack of a role, a right or a token.
-func refused(err error) bool {
+// isAccessDenied reports whether a call failed for lack of a role, a right or a token.
+func isAccessDenied(err error) bool {
 	return err != nil && (errors.Is(err, tidemill.ErrDenied) || status.Code(err) == codes.Unauthenticated)
 }
 
 // auditCall logs a finished gRPC call if its callTable entry requires that, or if the call was refused. A forwarded
 // call is logged by each node that it passes through, because a caller could falsely claim that its call was forwarded.
 func (n *Node) auditCall(ctx context.Context, c rpc.Finished) {
-	e := entryOf(c.Method, c.Request)
-	if e.effect != changes && e.effect != appends && !refused(c.Err) {
+	e := callEntryFor(c.Method, c.Request)
+	if e.effect != changes && e.effect != appends && !isAccessDenied(c.Err) {
 		return
 	}
 	r := auditRecord{verb: cmp.Or(e.verb, c.Method), tls: rpc.PeerTLS(ctx), took: c.Took, err: c.Err}
 	r.readFields(c.Request)
 	r.readSubject(c.Request, c.Reply)
-	if r.dry && !refused(c.Err) {
+	if r.dry && !isAccessDenied(c.Err) {
 		return
 	}
 	if p, ok := peer.FromContext(ctx); ok {
 		r.from = p.Addr.String()
 	}
 	if e.effect != changes {
-		ctx = logthrottle.Frequent(ctx)
+		ctx = logthrottle.ThrottleAllLevels(ctx)
 	}
 	n.audit(ctx, &r)
 }
 
 // auditRequest logs an HTTP request if err is a refusal.
 func (n *Node) auditRequest(req *http.Request, err error) {
-	if refused(err) {
-		n.audit(logthrottle.Frequent(req.Context()), &auditRecord{verb: req.Method + " " + req.URL.Path, model: req.PathValue("model"), topic: req.PathValue("topic"), from: req.RemoteAddr, tls: req.TLS, err: err})
+	if isAccessDenied(err) {
+		n.audit(logthrottle.ThrottleAllLevels(req.Context()), &auditRecord{verb: req.Method + " " + req.URL.Path, model: req.PathValue("model"), topic: req.PathValue("topic"), from: req.RemoteAddr, tls: req.TLS, err: err})
 	}
 }
 
@@ -83,17 +83,17 @@ func (n *Node) audit(ctx context.Context, r *auditRecord) {
 	if n.access != nil {
 		token = n.access.TokenName(ctx)
 	}
-	if refused(r.err) {
+	if isAccessDenied(r.err) {
 		outcome = "refused: " + r.err.Error()
 	} else if r.err != nil {
 		outcome = r.err.Error()
 	}
-	n.log.InfoContext(ctx, "audit: a command", "verb", clipped(r.verb), "job", clipped(r.job), "model", clipped(r.model), "topic", clipped(r.topic),
-		"version", clipped(r.version), "name", clipped(r.name), "by", clipped(r.by), "why", clipped(r.why),
-		"from", r.from, "certificate", certificate, "token", token, "outcome", clipped(outcome), "took", r.took)
+	n.log.InfoContext(ctx, "audit: a command", "verb", clipAuditField(r.verb), "job", clipAuditField(r.job), "model", clipAuditField(r.model), "topic", clipAuditField(r.topic),
+		"version", clipAuditField(r.version), "name", clipAuditField(r.name), "by", clipAuditField(r.by), "why", clipAuditField(r.why),
+		"from", r.from, "certificate", certificate, "token", token, "outcome", clipAuditField(outcome), "took", r.took)
 }
 
-func clipped(s string) string {
+func clipAuditField(s string) string {
 	if len(s) <= maxAuditField {
 		return s
 	}

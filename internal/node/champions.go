@@ -19,8 +19,8 @@ const championPrefix = "champion."
 // next poll.
 const announceWait = time.Second
 
-// announce notifies the replicas on other nodes of a new champion.
-func (n *Node) announce(c tidemill.Champion) {
+// announceChampion notifies the replicas on other nodes of a new champion.
+func (n *Node) announceChampion(c tidemill.Champion) {
 	ctx, cancel := context.WithTimeout(context.Background(), announceWait)
 	defer cancel()
 	key, value := championPrefix+strings.ReplaceAll(c.Model, ".", "="), []byte(strconv.FormatInt(c.Seq, 10))

@@ -159,11 +159,11 @@ type Config struct {
 	RecordWorker  func(of string, cfg workercore.Config, ev *workercore.Event, effects []workercore.Effect)
 }
 
-func (c *Config) has(role string) bool { return slices.Contains(c.Roles, role) }
+func (c *Config) hasRole(role string) bool { return slices.Contains(c.Roles, role) }
 
 // hostsStore reports whether other nodes reach the object store through this node.
 func (c *Config) hostsStore() bool {
-	return c.has(RoleStore) || c.has(RoleStream) && c.StoreURL != StoreElsewhere
+	return c.hasRole(RoleStore) || c.hasRole(RoleStream) && c.StoreURL != StoreElsewhere
 }
 
 // hasStoreURL reports whether this node was given the object store's URL, so that it need not find the store's host by
@@ -186,15 +186,15 @@ func (c *Config) validate() error {
 			return tidemill.Invalid("unknown role %q", hint, r)
 		}
 	}
-	if !c.has(RoleStream) && len(c.Join) == 0 && c.StreamURL == "" {
+	if !c.hasRole(RoleStream) && len(c.Join) == 0 && c.StreamURL == "" {
 		return tidemill.Invalid("a node without role stream has no stream", "give --join GOSSIP-ADDRESS of a node that has it, or --stream nats://HOST:PORT")
 	}
-	if c.StoreURL == StoreElsewhere && (!c.has(RoleStream) || c.has(RoleStore)) {
+	if c.StoreURL == StoreElsewhere && (!c.hasRole(RoleStream) || c.hasRole(RoleStore)) {
 		return tidemill.Invalid("--store - is for a node with role stream that leaves the object store to one with role store", "leave it out")
 	}
 	if c.StreamURL != "" {
 		var err error
-		if c.StreamURL, c.StreamAccess, err = broker.Address(c.StreamURL, c.StreamAccess); err != nil {
+		if c.StreamURL, c.StreamAccess, err = broker.ParseAddresses(c.StreamURL, c.StreamAccess); err != nil {
 			return err
 		}
 	}
@@ -231,7 +231,7 @@ func (c *Config) validate() error {
 		return err
 	}
 	if len(c.Profiles) == 0 {
-		if c.has(RoleWorker) {
+		if c.hasRole(RoleWorker) {
 			c.Profiles = model.Profiles()
 		} else {
 			c.Profiles = model.EngineProfiles()

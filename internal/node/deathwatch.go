@@ -76,7 +76,7 @@ func (v *deathWatch) run(ctx context.Context) error {
 		}
 		mctx, cancel := context.WithCancel(ctx)
 		watched[id] = cancel
-		members.Go(func() { v.member(mctx, s) })
+		members.Go(func() { v.watchMember(mctx, s) })
 	}
 	for _, stop := range watched {
 		stop()
@@ -84,9 +84,9 @@ func (v *deathWatch) run(ctx context.Context) error {
 	return nil
 }
 
-// member monitors the cluster member m, and deletes its leases if it dies. It returns then, or when ctx ends.
-func (v *deathWatch) member(ctx context.Context, m wire.Session) {
-	for v.died(ctx, m) {
+// watchMember monitors the cluster member m, and deletes its leases if it dies. It returns then, or when ctx ends.
+func (v *deathWatch) watchMember(ctx context.Context, m wire.Session) {
+	for v.waitForDeath(ctx, m) {
 		if v.evict(ctx, m.Member) {
 			return
 		}
@@ -96,10 +96,10 @@ func (v *deathWatch) member(ctx context.Context, m wire.Session) {
 // watchingMessage is the log message for the first connection to a member.
 const watchingMessage = "watching a member"
 
-// died waits until an established connection to the member breaks and cannot be reopened. It returns false if ctx ends
+// waitForDeath waits until an established connection to the member breaks and cannot be reopened. It returns false if ctx ends
 // first. A reconnect that takes longer than a lease to fail does not count: a member that still has its lease by then
 // is alive, and only cut off from this node.
-func (v *deathWatch) died(ctx context.Context, m wire.Session) bool {
+func (v *deathWatch) waitForDeath(ctx context.Context, m wire.Session) bool {
 	conn, err := v.dial(m.Addr, m.Roles[0])
 	if err != nil {
 		v.log.Warn("cannot watch a member; only the expiry of its lease will detect its death", "member", m.ID, "err", err)
@@ -157,13 +157,13 @@ func (v *deathWatch) evict(ctx context.Context, m tidemill.Member) bool {
 
 // dropLeader deletes the leader lease if member id holds it.
 func (v *deathWatch) dropLeader(ctx context.Context, id string) {
-	if _, err := dropLease(ctx, v.sessions, wire.LeaderKey, heldBy(id)); err != nil {
+	if _, err := dropLease(ctx, v.sessions, wire.LeaderKey, leaseHolderMatcher(id)); err != nil {
 		v.log.Info("could not delete the lease of a dead leader; it will expire", "err", err)
 	}
 }
 
-// heldBy returns a function that reports whether a leader lease's value names member id.
-func heldBy(id string) func(value []byte) bool {
+// leaseHolderMatcher returns a function that reports whether a leader lease's value names member id.
+func leaseHolderMatcher(id string) func(value []byte) bool {
 	return func(value []byte) bool {
 		var m tidemill.Member
 		return json.Unmarshal(value, &m) == nil && m.ID == id
@@ -201,7 +201,7 @@ func (n *Node) replacePredecessor(ctx context.Context, member string) error {
 	was, err := os.ReadFile(name)
 	if err == nil && len(was) > 0 && lease.Check(wire.MemberPrefix+string(was), nil) == nil {
 		drop := func() error {
-			_, lerr := dropLease(ctx, n.sessions, wire.LeaderKey, heldBy(string(was)))
+			_, lerr := dropLease(ctx, n.sessions, wire.LeaderKey, leaseHolderMatcher(string(was)))
 			_, merr := dropLease(ctx, n.sessions, wire.MemberPrefix+string(was), func([]byte) bool { return true })
 			return errors.Join(lerr, merr)
 		}

@@ -123,7 +123,7 @@ func TestDeathWatch(t *testing.T) {
 func TestDropLease(t *testing.T) {
 	sessions := sessionStore(t)
 	put(t, sessions, wire.LeaderKey, tidemill.Member{ID: "a"})
-	if gone, err := dropLease(t.Context(), sessions, wire.LeaderKey, heldBy("b")); gone || err != nil {
+	if gone, err := dropLease(t.Context(), sessions, wire.LeaderKey, leaseHolderMatcher("b")); gone || err != nil {
 		t.Errorf("another's lease: %v, %v", gone, err)
 	}
 	renews := func(value []byte) bool {
@@ -136,10 +136,10 @@ func TestDropLease(t *testing.T) {
 	if gone, err := dropLease(t.Context(), sessions, wire.LeaderKey, renews); gone || err != nil {
 		t.Errorf("a lease that was renewed meanwhile: %v, %v", gone, err)
 	}
-	if gone, err := dropLease(t.Context(), sessions, wire.LeaderKey, heldBy("a")); !gone || err != nil || has(t, sessions, wire.LeaderKey) {
+	if gone, err := dropLease(t.Context(), sessions, wire.LeaderKey, leaseHolderMatcher("a")); !gone || err != nil || has(t, sessions, wire.LeaderKey) {
 		t.Errorf("a dead holder's lease: %v, %v", gone, err)
 	}
-	if gone, err := dropLease(t.Context(), sessions, wire.LeaderKey, heldBy("a")); !gone || err != nil {
+	if gone, err := dropLease(t.Context(), sessions, wire.LeaderKey, leaseHolderMatcher("a")); !gone || err != nil {
 		t.Errorf("a lease that is gone: %v, %v", gone, err)
 	}
 }
@@ -186,7 +186,7 @@ func TestCutOffIsNotDead(t *testing.T) {
 			cut.Store(true)
 			srv.Stop()
 		})
-		if v.died(ctx, wire.Session{Member: tidemill.Member{Addr: "127.0.0.1:1"}, Roles: []string{RolePS}}) {
+		if v.waitForDeath(ctx, wire.Session{Member: tidemill.Member{Addr: "127.0.0.1:1"}, Roles: []string{RolePS}}) {
 			t.Error("the member is taken for dead")
 		}
 	})

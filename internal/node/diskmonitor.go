@@ -81,23 +81,23 @@ func (n *Node) diskState() (diskspace.State, error) {
 	return diskspace.State{Limit: n.broker.MaxStore(), Stored: use.Stored, Reserved: use.Reserved, Free: free, Total: total}, err
 }
 
-// crowded reports whether the disk of this node's store is so full that old versions should be deleted.
-func (n *Node) crowded() bool {
+// isStoreNearlyFull reports whether the disk of this node's store is so full that old versions should be deleted.
+func (n *Node) isStoreNearlyFull() bool {
 	if n.broker == nil {
 		free, total, _ := n.disk.Disk(0)
-		return diskspace.State{Free: free, Total: total}.Crowds(diskspace.Roomy)
+		return diskspace.State{Free: free, Total: total}.MustDeleteVersions(diskspace.Roomy)
 	}
 	level := diskspace.Level(n.level.Load())
 	if level == diskspace.Roomy {
 		return false // skip the measurement: it takes time for each topic, and every store listing calls this
 	}
 	st, err := n.diskState()
-	return err == nil && st.Crowds(level)
+	return err == nil && st.MustDeleteVersions(level)
 }
 
 // check measures the disk once, and frees space or warns as needed. It returns the time to wait before the next check.
 func (s *diskMonitor) check(ctx context.Context) time.Duration {
-	if s.reserve.Give() {
+	if s.reserve.ReleaseIfNearlyFull() {
 		s.n.log.Warn("the disk is nearly full; the space reserved for clean-up is now in use")
 	}
 	st, err := s.n.diskState()
@@ -105,21 +105,21 @@ func (s *diskMonitor) check(ctx context.Context) time.Duration {
 		s.logOnce(ctx, err)
 		return slowCheckEvery
 	}
-	plan := diskspace.Decide(st)
-	if err := s.n.broker.Bound(plan.Bound); err != nil {
+	plan := diskspace.PlanRetention(st)
+	if err := s.n.broker.SetStorageLimit(plan.Bound); err != nil {
 		s.logOnce(ctx, err)
 	}
 	freed := int64(0)
 	if plan.Drop > 0 {
-		freed, err = s.n.topics.Relieve(ctx, plan.Drop, false)
+		freed, err = s.n.topics.FreeSpace(ctx, plan.Drop, false)
 		s.logOnce(ctx, err)
 	}
 	if plan.Settle > 0 && time.Since(s.settled) > expireEvery {
-		more, err := s.n.topics.Settle(ctx, plan.Settle)
+		more, err := s.n.topics.ReleaseReservedBytes(ctx, plan.Settle)
 		s.logOnce(ctx, err)
 		if !more {
 			s.settled = time.Now()
-		} else if err := s.n.broker.Bound(plan.Bound); err != nil { // Apply the stream's size limit now. Otherwise the released space would be reserved again before the next check.
+		} else if err := s.n.broker.SetStorageLimit(plan.Bound); err != nil { // Apply the stream's size limit now. Otherwise the released space would be reserved again before the next check.
 			s.logOnce(ctx, err)
 		}
 	}
@@ -146,15 +146,15 @@ func (s *diskMonitor) warn(ctx context.Context, st diskspace.State, plan diskspa
 	}
 	s.n.level.Store(int32(level))
 	now := time.Now()
-	due := s.due(level, now)
+	due := s.isLogDue(level, now)
 	args := []any{"stored", mib(st.Stored), "most", mib(plan.Bound), "disk_free", mib(st.Free)}
 	if level > diskspace.Roomy && (due || now.Sub(s.searchedAt) >= findLargestEvery) {
 		s.searchedAt = now
-		t := s.largest(ctx)
+		t := s.largestUndroppableTopic(ctx)
 		// a newly identified job is always reported, even if the stream was recently full
 		if due = due || t.Job != "" && t.Job != s.reportedJob; due {
 			s.reportedJob = t.Job
-			s.note(ctx, &t)
+			s.addJobEvent(ctx, &t)
 			args = append(args, fullStreamAttrs(&t)...)
 		}
 	}
@@ -175,10 +175,10 @@ func (s *diskMonitor) warn(ctx context.Context, st diskspace.State, plan diskspa
 	}
 }
 
-// due reports whether the disk's fill level should be logged now. A level that persists is logged at the interval
+// isLogDue reports whether the disk's fill level should be logged now. A level that persists is logged at the interval
 // warnEvery. A level that keeps recurring is logged at most once a minute, so a lasting change is logged within a
 // minute.
-func (s *diskMonitor) due(level diskspace.Level, now time.Time) bool {
+func (s *diskMonitor) isLogDue(level diskspace.Level, now time.Time) bool {
 	quiet := now.Sub(s.warned[level])
 	if level == s.logged {
 		return level > diskspace.Roomy && quiet >= warnEvery
@@ -186,30 +186,30 @@ func (s *diskMonitor) due(level diskspace.Level, now time.Time) bool {
 	return quiet >= repeatEvery
 }
 
-// largest returns the topic with the most bytes that cannot be dropped. It returns the zero Topic if all rows can be
+// largestUndroppableTopic returns the topic with the most bytes that cannot be dropped. It returns the zero Topic if all rows can be
 // dropped.
-func (s *diskMonitor) largest(ctx context.Context) diskspace.Topic {
+func (s *diskMonitor) largestUndroppableTopic(ctx context.Context) diskspace.TopicUsage {
 	parts, err := s.n.topics.Use(ctx, 0)
-	all := diskspace.Topics(parts)
+	all := diskspace.UsageByTopic(parts)
 	if err != nil || len(all) == 0 || all[0].Stay == 0 {
-		return diskspace.Topic{}
+		return diskspace.TopicUsage{}
 	}
 	return all[0]
 }
 
-// note adds an event to the history of the job whose rows fill the stream, if there is such a job.
-func (s *diskMonitor) note(ctx context.Context, t *diskspace.Topic) {
+// addJobEvent adds an event to the history of the job whose rows fill the stream, if there is such a job.
+func (s *diskMonitor) addJobEvent(ctx context.Context, t *diskspace.TopicUsage) {
 	if t.Job == "" {
 		return
 	}
 	what := fmt.Sprintf("its rows fill the stream: %s of topic %s are retained until the job has used them for training and evaluation", mib(t.Stay), t.Topic)
-	if err := jobrecord.Note(ctx, s.n.bucket, t.Job, "room", what); err != nil && ctx.Err() == nil {
+	if err := jobrecord.AppendEvent(ctx, s.n.bucket, t.Job, "room", what); err != nil && ctx.Err() == nil {
 		s.n.log.Debug("could not store a job's event", "job", t.Job, "err", err)
 	}
 }
 
 // fullStreamAttrs returns log attributes that name the topic which fills the stream, and the remedy.
-func fullStreamAttrs(t *diskspace.Topic) []any {
+func fullStreamAttrs(t *diskspace.TopicUsage) []any {
 	if t.Topic == "" {
 		return []any{"remedy", "give the stream more room (--max-store, --max-disk, a larger disk)"}
 	}
@@ -237,7 +237,7 @@ func (n *Node) freeSpaceAtStart(ctx context.Context, cfg broker.Config) (err err
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() { // after a failed write, each further request would wait for its timeout
-		_ = b.Broken(ctx)
+		_ = b.AwaitFailure(ctx)
 		cancel()
 	}()
 	nc, err := b.Conn(ctx)
@@ -251,7 +251,7 @@ func (n *Node) freeSpaceAtStart(ctx context.Context, cfg broker.Config) (err err
 	}
 	defer s.Close()
 	free, total, _ := diskspace.NewQuota(n.cfg.DataDir, n.cfg.MaxDisk).Disk(0)
-	freed, err := s.Relieve(ctx, 2*diskspace.Spare(total, free)-free, true)
+	freed, err := s.FreeSpace(ctx, 2*diskspace.HeadroomBytes(total, free)-free, true)
 	n.log.Warn("the disk was nearly full; rows that no job needs were dropped", "dropped", mib(freed), "disk_free", mib(free))
 	return err
 }
@@ -301,7 +301,7 @@ func (r diskCollector) Collect(c chan<- prometheus.Metric) {
 			return
 		}
 		disk(st.Free, st.Total, st.Total > 0)
-		stored, bound = st.Stored, diskspace.Decide(st).Bound
+		stored, bound = st.Stored, diskspace.PlanRetention(st).Bound
 	} else {
 		disk(r.n.disk.Disk(0))
 		if r.n.cfg.StreamURL == "" {
@@ -319,7 +319,7 @@ func (r diskCollector) Collect(c chan<- prometheus.Metric) {
 	if !r.n.managesRetention() {
 		return
 	}
-	parts, err := r.n.topics.Parts(ctx)
+	parts, err := r.n.topics.PartitionUsage(ctx)
 	if err != nil {
 		return
 	}
@@ -334,7 +334,7 @@ func (r diskCollector) Collect(c chan<- prometheus.Metric) {
 	if err != nil {
 		return
 	}
-	for _, t := range diskspace.Topics(large) {
+	for _, t := range diskspace.UsageByTopic(large) {
 		gauge(topicStays, t.Stay, t.Topic, t.Job)
 	}
 }

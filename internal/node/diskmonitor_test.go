@@ -21,10 +21,10 @@ func TestLevelsAreSaid(t *testing.T) {
 		{40, diskspace.Full, false}, {61, diskspace.Full, true}, {300, diskspace.Full, false}, {661, diskspace.Full, true}, {662, diskspace.Roomy, true}, {2000, diskspace.Roomy, false},
 	} {
 		now := begin.Add(time.Duration(c.after) * time.Second)
-		if got := s.due(c.level, now); got != c.said {
+		if got := s.isLogDue(c.level, now); got != c.said {
 			t.Errorf("after %d s, %v is said: %v", c.after, c.level, got)
 		}
-		if s.due(c.level, now) {
+		if s.isLogDue(c.level, now) {
 			s.logged, s.warned[c.level] = c.level, now
 		}
 	}

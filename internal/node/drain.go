@@ -42,7 +42,7 @@ func (n *Node) handOver(ctx context.Context, s *lease.Session, m tidemill.Member
 	defer cancel()
 	began, announced := time.Now(), false
 	for {
-		shards, partitions, err := n.owned(ctx, m.ID)
+		shards, partitions, err := n.countAssignedWork(ctx, m.ID)
 		if err == nil && shards+partitions == 0 {
 			if announced {
 				n.log.Info("drained: everything is handed over", "took", time.Since(began).Round(time.Millisecond))
@@ -69,8 +69,8 @@ func (n *Node) handOver(ctx context.Context, s *lease.Session, m tidemill.Member
 	}
 }
 
-// owned counts the shards and partitions that running and paused jobs assign to a member.
-func (n *Node) owned(ctx context.Context, id string) (shards, partitions int, err error) {
+// countAssignedWork counts the shards and partitions that running and paused jobs assign to a member.
+func (n *Node) countAssignedWork(ctx context.Context, id string) (shards, partitions int, err error) {
 	entries, err := n.records.List(ctx, wire.JobPrefix)
 	if err != nil {
 		return 0, 0, err

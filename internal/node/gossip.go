@@ -15,7 +15,7 @@ func (n *Node) joinCluster(ctx context.Context, down *closers) error {
 		n.log.Warn("gossip is not encrypted; give --gossip-key to all nodes")
 	}
 	self := cluster.Member{Roles: n.cfg.Roles, RPC: n.info.RPC, Slots: n.cfg.Slots, Version: n.cfg.Version, Protocols: n.cfg.Protocols}
-	if n.cfg.has(RoleStream) {
+	if n.cfg.hasRole(RoleStream) {
 		self.Stream = gossipStreamAddress(n.info.Stream) // the address of an embedded stream is announced later, once it has started
 		self.NoStore = !n.cfg.hostsStore()
 	}
@@ -43,7 +43,7 @@ func (n *Node) joinCluster(ctx context.Context, down *closers) error {
 		return nil
 	}
 	var alone <-chan time.Time
-	if n.cfg.embeds() {
+	if n.cfg.hostsEmbeddedStream() {
 		alone = time.After(aloneAfter)
 	}
 	select {
@@ -60,8 +60,8 @@ func (n *Node) joinCluster(ctx context.Context, down *closers) error {
 	}
 }
 
-// find waits until gossip lists a member that satisfies fits. what describes the wanted service for the log.
-func (n *Node) find(ctx context.Context, what string, fits func(cluster.Member) bool) (cluster.Member, error) {
+// waitForMember waits until gossip lists a member that satisfies fits. what describes the wanted service for the log.
+func (n *Node) waitForMember(ctx context.Context, what string, fits func(cluster.Member) bool) (cluster.Member, error) {
 	logged := false
 	for {
 		changed := n.cluster.Watch()

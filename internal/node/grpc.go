@@ -15,9 +15,9 @@ import (
 
 // This file inspects gRPC requests, to find their entry in callTable and the names to write to the audit log.
 
-// entryOf returns the callTable entry for a gRPC request: the verb's entry for a known command, and otherwise the
+// callEntryFor returns the callTable entry for a gRPC request: the verb's entry for a known command, and otherwise the
 // method's entry.
-func entryOf(method string, request any) entry {
+func callEntryFor(method string, request any) callEntry {
 	if c, ok := request.(*trainerpb.CommandRequest); ok {
 		if e, ok := callTable[verbKey+c.GetVerb()]; ok {
 			return e
@@ -39,20 +39,20 @@ type (
 
 // readFields fills the audit record from the request's common fields, such as the job, model, topic and version.
 func (r *auditRecord) readFields(request any) {
-	r.job = field(request, namesJob.GetJob)
-	r.model = cmp.Or(field(request, namesModel.GetModel), field(request, hasModelName.GetModelName))
-	r.topic = field(request, namesTopic.GetTopic)
-	r.name = cmp.Or(field(request, hasName.GetName), field(request, hasLabel.GetLabel))
-	r.name = cmp.Or(field(request, hasFile.GetFile), r.name)
-	r.by = field(request, hasBy.GetBy)
-	r.why = cmp.Or(field(request, hasWhy.GetWhy), field(request, hasReason.GetReason))
+	r.job = requestField(request, namesJob.GetJob)
+	r.model = cmp.Or(requestField(request, namesModel.GetModel), requestField(request, hasModelName.GetModelName))
+	r.topic = requestField(request, namesTopic.GetTopic)
+	r.name = cmp.Or(requestField(request, hasName.GetName), requestField(request, hasLabel.GetLabel))
+	r.name = cmp.Or(requestField(request, hasFile.GetFile), r.name)
+	r.by = requestField(request, hasBy.GetBy)
+	r.why = cmp.Or(requestField(request, hasWhy.GetWhy), requestField(request, hasReason.GetReason))
 	if m, ok := request.(interface{ GetVersion() int64 }); ok {
 		r.version = strconv.FormatInt(m.GetVersion(), 10)
 	}
 }
 
-// field returns get(m), or "" if m has no such field.
-func field[M any](m any, get func(M) string) string {
+// requestField returns get(m), or "" if m has no such field.
+func requestField[M any](m any, get func(M) string) string {
 	if m, ok := m.(M); ok {
 		return get(m)
 	}
@@ -75,7 +75,7 @@ func (r *auditRecord) readSubject(request, reply any) {
 		}
 	case *trainerpb.DeleteOrder:
 		r.name = ""
-		r.deletion(m.GetKind(), m.GetName(), m.GetDry())
+		r.noteDeleteTarget(m.GetKind(), m.GetName(), m.GetDry())
 	case *topicspb.Rows:
 		r.topic = m.GetInput().GetTopic()
 	case *topicspb.Settings:
@@ -99,13 +99,13 @@ func (r *auditRecord) readSubject(request, reply any) {
 		case jobs.VerbSubmit:
 			r.job = submittedJob([]byte(args["yaml"]), args["file"])
 		case jobs.VerbDelete:
-			r.deletion(args["kind"], m.GetJob(), args["dry"] == "true")
+			r.noteDeleteTarget(args["kind"], m.GetJob(), args["dry"] == "true")
 		}
 	}
 }
 
-// deletion records the job or model that a delete request names.
-func (r *auditRecord) deletion(kind, name string, dry bool) {
+// noteDeleteTarget records the job or model that a delete request names.
+func (r *auditRecord) noteDeleteTarget(kind, name string, dry bool) {
 	r.job, r.model, r.dry = name, "", dry
 	if kind == jobs.DeletesModel {
 		r.job, r.model = "", name

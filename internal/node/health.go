@@ -11,7 +11,7 @@ import (
 func (n *Node) health(w http.ResponseWriter, r *http.Request) {
 	switch r.PathValue("which") {
 	case "live":
-		if err := n.live(); err != nil {
+		if err := n.checkLiveness(); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	case "ready":
@@ -25,11 +25,11 @@ func (n *Node) health(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// live returns an error if the node should be restarted, because its embedded NATS server does not answer.
-func (n *Node) live() error { return n.watchdog.Load().Stalled() }
+// checkLiveness returns an error if the node should be restarted, because its embedded NATS server does not answer.
+func (n *Node) checkLiveness() error { return n.watchdog.Load().CheckStalled() }
 
-// unloaded returns the reasons why this replica cannot load the serving versions of some models, for its session lease.
-func (n *Node) unloaded() map[string]string {
+// modelLoadFailures returns the reasons why this replica cannot load the serving versions of some models, for its session lease.
+func (n *Node) modelLoadFailures() map[string]string {
 	const mostModels = 20
 	if n.serving == nil {
 		return nil

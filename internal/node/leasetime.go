@@ -41,23 +41,23 @@ type leaseTime struct {
 	alone    atomic.Bool  // true while this node's trainer sees no other member
 }
 
-// cluster returns the cluster's lease time.
-func (l *leaseTime) cluster() time.Duration {
+// clusterTTL returns the cluster's lease time.
+func (l *leaseTime) clusterTTL() time.Duration {
 	if d := l.stored.Load(); d != 0 {
 		return time.Duration(d)
 	}
 	return leaseTTL
 }
 
-// own returns the TTL with which this node next renews its own leases.
-func (l *leaseTime) own() time.Duration {
+// ownTTL returns the TTL with which this node next renews its own leases.
+func (l *leaseTime) ownTTL() time.Duration {
 	switch {
 	case l.embedded:
 		return embeddedLease
 	case l.alone.Load():
-		return max(loneLease, l.cluster())
+		return max(loneLease, l.clusterTTL())
 	}
-	return l.cluster()
+	return l.clusterTTL()
 }
 
 func checkLease(d time.Duration) error {
@@ -131,8 +131,8 @@ func (n *Node) tryLease(ctx context.Context) error {
 // maySetLease reports whether this node may change the cluster's lease time. It may if it embeds the stream, or if it
 // could create a cluster and no other node is running.
 func (n *Node) maySetLease(ctx context.Context) (bool, error) {
-	if n.cfg.embeds() || !n.cfg.mayFoundCluster() {
-		return n.cfg.embeds(), nil
+	if n.cfg.hostsEmbeddedStream() || !n.cfg.mayFoundCluster() {
+		return n.cfg.hostsEmbeddedStream(), nil
 	}
 	members, err := n.sessions.List(ctx, wire.MemberPrefix)
 	for _, e := range members {
@@ -146,7 +146,7 @@ func (n *Node) maySetLease(ctx context.Context) (bool, error) {
 
 // followLease applies changes of the cluster's lease time until ctx ends.
 func (n *Node) followLease(ctx context.Context) error {
-	if n.cfg.embeds() {
+	if n.cfg.hostsEmbeddedStream() {
 		return nil // this node embeds the stream, so no other node can change the lease time
 	}
 	changes, err := n.records.Watch(ctx, leaseKey)

@@ -36,8 +36,8 @@ func TestLeaseTimeIsTheClusters(t *testing.T) {
 			cfg.Lease = time.Duration(flag) * time.Second
 			n := &Node{cfg: cfg, records: records, sessions: sessions, log: slog.New(slog.DiscardHandler)}
 			err := n.agreeOnLease(t.Context())
-			if want == 0 && (!errors.Is(err, tidemill.ErrConflict) || !strings.Contains(err.Error(), "--lease")) || want != 0 && (err != nil || n.leaseTime.own() != time.Duration(want)*time.Second) {
-				t.Fatalf("--lease %v gives %v: %v", cfg.Lease, n.leaseTime.own(), err)
+			if want == 0 && (!errors.Is(err, tidemill.ErrConflict) || !strings.Contains(err.Error(), "--lease")) || want != 0 && (err != nil || n.leaseTime.ownTTL() != time.Duration(want)*time.Second) {
+				t.Fatalf("--lease %v gives %v: %v", cfg.Lease, n.leaseTime.ownTTL(), err)
 			}
 			return n
 		}
@@ -52,8 +52,8 @@ func TestLeaseTimeIsTheClusters(t *testing.T) {
 		go func() { _ = running.followLease(t.Context()) }()
 		agree(stream, 10, 10)
 		synctest.Wait()
-		if running.leaseTime.own() != 10*time.Second {
-			t.Errorf("a running node keeps a lease of %v", running.leaseTime.own())
+		if running.leaseTime.ownTTL() != 10*time.Second {
+			t.Errorf("a running node keeps a lease of %v", running.leaseTime.ownTTL())
 		}
 		agree(stream, 0, 10)
 		agree(worker, 0, 10)
@@ -82,8 +82,8 @@ func TestLoneLease(t *testing.T) {
 		expect := func(want time.Duration) {
 			t.Helper()
 			synctest.Wait()
-			if l.own() != want {
-				t.Fatalf("a lease of %v, want %v", l.own(), want)
+			if l.ownTTL() != want {
+				t.Fatalf("a lease of %v, want %v", l.ownTTL(), want)
 			}
 		}
 		expect(leaseTTL)

@@ -16,10 +16,10 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	// A gossip probe in progress outlives memberlist's Shutdown by up to eight probe intervals.
 	probe := goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode")
-	goleak.VerifyTestMain(proctest.Settled{M: m, Ignore: []goleak.Option{probe}}, probe)
+	goleak.VerifyTestMain(proctest.GoroutineWaiter{M: m, Ignore: []goleak.Option{probe}}, probe)
 }
 
 // patience is an upper limit on waiting. No test's result depends on its exact value.

@@ -74,8 +74,8 @@ type Node struct {
 	source        source.Stream // the stream plus the Kafka topics that jobs read
 	bucket        *blob.Bucket
 	newStreamConn func(ctx context.Context) (*nats.Conn, error) // opens an additional connection to the stream
-	upstream      upstream                                      // the other node that hosts the stream; unused if this node hosts it
-	identity      identity                                      // the cluster's name and this node's highest epoch
+	upstream      remoteStream                                  // the other node that hosts the stream; unused if this node hosts it
+	identity      clusterIdentity                               // the cluster's name and this node's highest epoch
 	fresh         bool                                          // whether this process created the cluster
 	records       lease.Store
 	sessions      lease.Store
@@ -87,19 +87,19 @@ type Node struct {
 	access        *access.File     // access rules; nil if only certificates decide
 	appender      *topics.Appender // accepts rows over HTTP
 	loopback      bool             // whether the HTTP port listens on a loopback address
-	local         local            // roles of the current session
+	local         localRoles       // roles of the current session
 	disk          *diskspace.Quota
 	storeConn     *storeConn   // connection to the store if another node hosts it; otherwise nil
 	level         atomic.Int32 // the diskspace.Level that the diskMonitor measured last
-	devices       devices
-	reach         reach
+	devices       gpuAvailability
+	reach         reachabilityTracker
 	isolators     isolators
 	statuses      statusCache
-	tables        snapshot.Cache            // cache of large parameter tables, shared by this node's roles
-	psMemory      atomic.Pointer[wire.Room] // the parameter server's memory, as reported in the session lease
-	renewing      sync.Mutex                // held while the session lease gets a new value; guards leaver
-	leaver        string                    // member id under which this process has announced that it is leaving
-	gossipMu      sync.Mutex                // held while this node's gossip metadata is updated
+	tables        snapshot.Cache                    // cache of large parameter tables, shared by this node's roles
+	psMemory      atomic.Pointer[wire.ServerMemory] // the parameter server's memory, as reported in the session lease
+	renewing      sync.Mutex                        // held while the session lease gets a new value; guards leaver
+	leaver        string                            // member id under which this process has announced that it is leaving
+	gossipMu      sync.Mutex                        // held while this node's gossip metadata is updated
 
 	mu    sync.Mutex
 	conns map[peerKey]*grpc.ClientConn // shared connections to other nodes; nil after closeConns
@@ -108,8 +108,8 @@ type Node struct {
 // peerKey identifies a connection by the peer's address and the role that its certificate must have.
 type peerKey struct{ addr, role string }
 
-// local holds the roles that this process runs in its current session.
-type local struct {
+// localRoles holds the roles that this process runs in its current session.
+type localRoles struct {
 	member  atomic.Pointer[tidemill.Member]
 	ps      atomic.Pointer[ps.Server]
 	trainer atomic.Pointer[trainer.Trainer]
@@ -122,8 +122,8 @@ func New(cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, ready: make(chan struct{}), conns: map[peerKey]*grpc.ClientConn{}, registry: prometheus.NewRegistry(), disk: diskspace.NewQuota(cfg.DataDir, cfg.MaxDisk), devices: devices{failed: make(chan struct{}, 1)}}
-	n.leaseTime.embedded = cfg.embeds()
+	n := &Node{cfg: cfg, ready: make(chan struct{}), conns: map[peerKey]*grpc.ClientConn{}, registry: prometheus.NewRegistry(), disk: diskspace.NewQuota(cfg.DataDir, cfg.MaxDisk), devices: gpuAvailability{failed: make(chan struct{}, 1)}}
+	n.leaseTime.embedded = cfg.hostsEmbeddedStream()
 	n.metrics = newMetrics(n.registry, n)
 	return n, nil
 }
@@ -189,7 +189,7 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 	if err := CheckRestore(n.cfg.DataDir); err != nil {
 		return err
 	}
-	if err := n.identify(); err != nil {
+	if err := n.loadOrCreateName(); err != nil {
 		return err
 	}
 	n.log = slog.New(logthrottle.New(n.cfg.Logger.Handler())).With("node", n.cfg.ID)
@@ -221,7 +221,7 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 		return err
 	}
 
-	n.isolate(&down)
+	n.createIsolators(&down)
 
 	g, gctx := errgroup.WithContext(ctx)
 	defer context.AfterFunc(gctx, func() { stopping(context.Cause(gctx)) })()
@@ -241,7 +241,7 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 	g.Go(func() error { return n.runSessions(gctx) })
 	g.Go(func() error { return n.watchForLostVolume(gctx) })
 	if n.broker != nil {
-		g.Go(func() error { return n.broker.Broken(gctx) })
+		g.Go(func() error { return n.broker.AwaitFailure(gctx) })
 		g.Go(func() error { return n.watchForRivalHost(gctx) })
 	} else if n.cfg.StreamURL == "" && n.cluster != nil {
 		g.Go(func() error { return n.followStream(gctx) })
@@ -256,8 +256,8 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 	return errors.Join(err, servers.Wait())
 }
 
-// identify sets the node's name, from its data directory or by generating a new one.
-func (n *Node) identify() error {
+// loadOrCreateName sets the node's name, from its data directory or by generating a new one.
+func (n *Node) loadOrCreateName() error {
 	if n.cfg.ID != "" {
 		return nil
 	}
@@ -290,7 +290,7 @@ func (n *Node) openStores(ctx context.Context, nc *nats.Conn, down *closers) err
 		n.bucket, err = snapshot.OpenBucket(ctx, n.cfg.StoreURL)
 	case n.cfg.hostsStore():
 		dir := filepath.Join(n.cfg.DataDir, "store")
-		if n.bucket, err = fileblob.Open(dir, fileblob.Options{Crowded: n.crowded}); err == nil {
+		if n.bucket, err = fileblob.Open(dir, fileblob.Options{Crowded: n.isStoreNearlyFull}); err == nil {
 			err = os.Chmod(dir, 0o700) // earlier releases created the directory readable by all users
 		}
 	case n.cluster == nil:
@@ -374,7 +374,7 @@ func (n *Node) closeConns() {
 // rpcHandlers returns the number of goroutines that wait for calls from other nodes. A parameter server needs more,
 // because it has one open call for each partition that is being trained.
 func (n *Node) rpcHandlers() uint32 {
-	if n.cfg.has(RolePS) {
+	if n.cfg.hasRole(RolePS) {
 		return 512
 	}
 	return 128
@@ -387,8 +387,8 @@ const clusterStreams = 1 << 15
 
 // serveRPC starts the gRPC server for other nodes and for commands.
 func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener) error {
-	policy := n.policy()
-	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: limits(), Attend: n.attend, Done: n.auditCall, Protocols: n.cfg.Protocols, Handlers: n.rpcHandlers()}
+	policy := n.rolesByMethod()
+	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: rightsLimiter(), Attend: n.failReadsOnOutage, Done: n.auditCall, Protocols: n.cfg.Protocols, Handlers: n.rpcHandlers()}
 	cfg.MaxStreams = clusterStreams
 	if n.cfg.Security.TLS() {
 		creds, err := n.cfg.Security.ServerCredentials(rpc.RequireClientCerts)
@@ -399,7 +399,7 @@ func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener
 	}
 	srv := rpc.NewServer(cfg)
 	if n.cfg.hostsStore() {
-		storepb.RegisterStoreServer(srv, remoteblob.NewServer(n.bucket, remoteblob.Guards{
+		storepb.RegisterStoreServer(srv, remoteblob.NewServer(n.bucket, remoteblob.BlobAuthorizers{
 			Read:  func(ctx context.Context, name string) error { return mayRead(ctx, policy, name) },
 			Write: func(ctx context.Context, name string) error { return mayWrite(ctx, policy, name) },
 		}))
@@ -407,7 +407,7 @@ func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener
 	ps.Register(srv, psProxy{n})
 	link.Register(srv, trainerProxy{n}, trainerProxy{n})
 	judge.Register(srv, judgeProxy{n})
-	api.Register(srv, api.Server{Lead: n.leader, Own: n.Jobs})
+	api.Register(srv, api.Server{Lead: n.leaderJobService, Own: n.Jobs})
 	quality.Register(srv, historyProxy{n})
 	topics.Register(srv, n.offeredStream())
 	g.Go(func() error { return rpc.Serve(ctx, srv, lis, 2*time.Second) })
@@ -420,7 +420,7 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 		return err
 	}
 	var models http.Handler
-	if n.cfg.has(RoleServing) {
+	if n.cfg.hasRole(RoleServing) {
 		events := n.cfg.Serving
 		if n.cfg.RequestLog != "" {
 			l, err := n.openRequestLog(ctx)
@@ -431,7 +431,7 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 			g.Go(func() error { return l.run(ctx) })
 		}
 		s, err := serving.New(serving.Config{
-			Liveness: n.live, Store: n.bucket, Source: n.source, WithPipes: n.withPipes, Deltas: n.followDeltas, Models: n.cfg.Models, Poll: n.cfg.ServePoll, Idle: n.cfg.serveIdle, Version: n.cfg.Version, Isolator: n.isolators.serving, Tables: &n.tables,
+			Liveness: n.checkLiveness, Store: n.bucket, Source: n.source, WithPipes: n.withPipes, Deltas: n.followDeltas, Models: n.cfg.Models, Poll: n.cfg.ServePoll, Idle: n.cfg.serveIdle, Version: n.cfg.Version, Isolator: n.isolators.serving, Tables: &n.tables,
 			Logger: n.log, Metrics: n.registry, Events: events, Sample: n.cfg.RequestShare, May: n.mayUse(), QueueTimeout: n.cfg.QueueTimeout, MaxStaleness: n.cfg.MaxStaleness, RefuseStale: n.cfg.RefuseStale,
 		})
 		if err != nil {
@@ -470,7 +470,7 @@ func (n *Node) renewLease(s *lease.Session, m tidemill.Member, leaves bool) erro
 // sessionValue returns the description of this process that its session lease stores.
 func (n *Node) sessionValue(m tidemill.Member, leaving bool) ([]byte, error) {
 	unreached, _ := n.reach.unreached()
-	return json.Marshal(wire.Lease{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Unloaded: n.unloaded(), Session: wire.Session{
+	return json.Marshal(wire.Lease{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Unloaded: n.modelLoadFailures(), Session: wire.Session{
 		Member: m, Leaving: leaving, Roles: n.cfg.Roles, Slots: n.cfg.Slots, Profiles: n.profiles(), Protocols: n.cfg.Protocols, Unreached: unreached,
 		Version: n.cfg.Version, Rules: tidemill.RulesNow,
 	}})

@@ -34,8 +34,8 @@ const (
 	errNoStore  outageError = "the object store does not answer; start the node that hosts it again, or check that this machine can reach the service that --store names. Replicas keep serving predictions"
 )
 
-// attend implements rpc.ServerConfig.Attend. It makes read-only calls fail early if the stream or the store is down.
-func (n *Node) attend(ctx context.Context, method string, answer func(context.Context) (any, error)) (any, error) {
+// failReadsOnOutage implements rpc.ServerConfig.Attend. It makes read-only calls fail early if the stream or the store is down.
+func (n *Node) failReadsOnOutage(ctx context.Context, method string, answer func(context.Context) (any, error)) (any, error) {
 	if callTable[method].effect != readOnly {
 		return answer(ctx)
 	}
@@ -71,18 +71,18 @@ func (n *Node) watchOutage(ctx context.Context, giveUp context.CancelCauseFunc) 
 
 // probeOutage returns an outageError if the stream or the store does not respond, and nil if both do.
 func (n *Node) probeOutage(ctx context.Context) error {
-	if !responds(ctx, streamProbeTimeout, func(ctx context.Context) error { _, err := n.records.Incarnation(ctx); return err }) {
+	if !respondsInTime(ctx, streamProbeTimeout, func(ctx context.Context) error { _, err := n.records.Incarnation(ctx); return err }) {
 		return errNoStream
 	}
-	if !responds(ctx, storeProbeTimeout, func(ctx context.Context) error { _, err := n.bucket.Exists(ctx, clusterBlob); return err }) {
+	if !respondsInTime(ctx, storeProbeTimeout, func(ctx context.Context) error { _, err := n.bucket.Exists(ctx, clusterBlob); return err }) {
 		return errNoStore
 	}
 	return nil
 }
 
-// responds reports whether f gets a response within the time limit; a refusal counts as a response. It also returns
+// respondsInTime reports whether f gets a response within the time limit; a refusal counts as a response. It also returns
 // true if ctx ends first.
-func responds(ctx context.Context, most time.Duration, f func(context.Context) error) bool {
+func respondsInTime(ctx context.Context, most time.Duration, f func(context.Context) error) bool {
 	in, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
 	for in.Err() == nil {

@@ -14,21 +14,21 @@ import (
 // page returns the node's web page.
 func (n *Node) page() *page.Page {
 	return page.New(page.Config{
-		Node: page.Node{ID: n.cfg.ID, Version: n.cfg.Version, Roles: n.cfg.Roles}, Command: trainerProxy{n}, History: historyProxy{n}, Serving: n.serving,
-		Judging: func(ctx context.Context, model string) (*wire.Judging, error) {
-			return jobrecord.Judging(ctx, n.sessions, model)
+		Node: page.NodeInfo{ID: n.cfg.ID, Version: n.cfg.Version, Roles: n.cfg.Roles}, Command: trainerProxy{n}, History: historyProxy{n}, Serving: n.serving,
+		Judging: func(ctx context.Context, model string) (*wire.JudgeStatus, error) {
+			return jobrecord.JudgeState(ctx, n.sessions, model)
 		},
-		Topics: func(ctx context.Context) ([]diskspace.Topic, error) {
+		Topics: func(ctx context.Context) ([]diskspace.TopicUsage, error) {
 			parts, err := n.topics.Use(ctx, 0)
-			return diskspace.Topics(parts), err
+			return diskspace.UsageByTopic(parts), err
 		},
 		Sees: func(r *http.Request) page.Rights {
 			if n.access != nil { // the route's guard has already checked the right to watch
-				return page.Rights{Jobs: true, Predictions: true, Model: n.watched(r)}
+				return page.Rights{Jobs: true, Predictions: true, Model: n.watchAuthorizer(r)}
 			}
 			return page.Rights{
 				Jobs:        n.hasRole(r, callTable[commandMethod].roles) == nil,
-				Predictions: n.hasRole(r, n.clients(serving.Describe)) == nil,
+				Predictions: n.hasRole(r, n.rolesForModelAction(serving.Describe)) == nil,
 			}
 		},
 	})

@@ -23,10 +23,10 @@ const (
 // statusCache reads the statuses of all jobs for scrapes.
 type statusCache struct {
 	flight singleflight.Group
-	last   atomic.Pointer[statuses]
+	last   atomic.Pointer[cachedJobStatuses]
 }
 
-type statuses struct {
+type cachedJobStatuses struct {
 	all  []jobs.Status
 	err  error
 	at   time.Time
@@ -41,7 +41,7 @@ func (s *statusCache) get(read func(context.Context) ([]jobs.Status, error)) ([]
 			defer cancel()
 			began := time.Now()
 			all, err := read(ctx)
-			s.last.Store(&statuses{all, err, time.Now(), time.Since(began)})
+			s.last.Store(&cachedJobStatuses{all, err, time.Now(), time.Since(began)})
 			return struct{}{}, nil
 		})
 		select {

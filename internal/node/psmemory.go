@@ -33,7 +33,7 @@ func (n *Node) watchMemory(ctx context.Context, s *lease.Session, m tidemill.Mem
 		if !known {
 			return
 		}
-		now := &wire.Room{Free: free / memoryStep * memoryStep, Tables: map[string]int64{}}
+		now := &wire.ServerMemory{Free: free / memoryStep * memoryStep, Tables: map[string]int64{}}
 		for job, bytes := range p.TableBytes() {
 			if bytes >= memoryStep {
 				now.Tables[job] = bytes / memoryStep * memoryStep

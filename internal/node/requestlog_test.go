@@ -24,7 +24,7 @@ func TestRequestsAreLogged(t *testing.T) {
 	if err := snapshot.WriteVersion(t.Context(), n.Bucket(), predicttest.Files(t, "m", 1)); err != nil {
 		t.Fatal(err)
 	}
-	chain, err := registry.Champions(n.Bucket(), "m")
+	chain, err := registry.ChampionChain(n.Bucket(), "m")
 	if err == nil {
 		err = registry.AppendChampion(t.Context(), chain, tidemill.Champion{Model: "m", Seq: 1, Version: 1, Kind: "gate", By: "gate", Why: "test"})
 	}

@@ -58,7 +58,7 @@ func markRestore(dir string) error {
 	if err := CheckRestorable(dir); err != nil {
 		return err
 	}
-	mark, err := backup.Marker()
+	mark, err := backup.RestoreMarker()
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func markRestore(dir string) error {
 // FinishRestore writes the cluster's name to a restored data directory, in place of the mark that declares the restore
 // incomplete. Later leases get epochs above the given one.
 func FinishRestore(dir, cluster string, epoch uint64) error {
-	if err := writeIdentity(dir, identity{ID: cluster, Epoch: epoch}); err != nil {
+	if err := writeIdentity(dir, clusterIdentity{ID: cluster, Epoch: epoch}); err != nil {
 		return err
 	}
 	return syncClusterFile(dir)

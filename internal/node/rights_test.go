@@ -69,7 +69,7 @@ func TestEveryNeedChecksItsName(t *testing.T) {
 		if !strings.HasPrefix(method, "/") || e.need == nil {
 			continue
 		}
-		need := func(s rights.Set, m any) error { return (&limited{rights: s, method: method}).Request(m) }
+		need := func(s rights.Set, m any) error { return (&callRightsChecker{rights: s, method: method}).Request(m) }
 		if err := need(everythingOn("shop-*"), naming(t, method, "shop-a")); err != nil {
 			t.Errorf("%s: %v", method, err)
 		}
@@ -85,7 +85,7 @@ func TestEveryNeedChecksItsName(t *testing.T) {
 func TestEveryVerbChecksItsName(t *testing.T) {
 	for _, verb := range append(verbs(t), "unknown") {
 		checkVerb := func(s rights.Set, name string) error {
-			return (&limited{rights: s, method: commandMethod}).Request(&trainerpb.CommandRequest{Verb: verb, Job: name, Args: map[string]string{"model": name}})
+			return (&callRightsChecker{rights: s, method: commandMethod}).Request(&trainerpb.CommandRequest{Verb: verb, Job: name, Args: map[string]string{"model": name}})
 		}
 		e := callTable[verbKey+verb]
 		if err := checkVerb(everythingOn("shop-*"), "shop-a"); (err == nil) != (e.need != nil) {
@@ -132,7 +132,7 @@ func TestRightsOfASubmission(t *testing.T) {
 }
 
 func TestListOfJobsByCommandIsFiltered(t *testing.T) {
-	l := &limited{rights: everythingOn("shop*"), method: commandMethod}
+	l := &callRightsChecker{rights: everythingOn("shop*"), method: commandMethod}
 	reply := &trainerpb.CommandReply{Json: []byte(`[{"job":"bank"},{"job":"shop","examples":3}]`)}
 	if err := errors.Join(l.Request(&trainerpb.CommandRequest{Verb: "jobs"}), l.Reply(reply)); err != nil || string(reply.GetJson()) != `[{"job":"shop","examples":3}]` {
 		t.Errorf("%s: %v", reply.GetJson(), err)
@@ -152,7 +152,7 @@ func TestRightsOnEveryPort(t *testing.T) {
 	cfg.Security, cfg.GossipKey, cfg.Models = secured(dir, rpc.NodeCert), []byte("0123456789abcdef"), []string{"m", "other"}
 	n, _ := start(t, cfg)
 	for _, model := range cfg.Models {
-		chain, err := registry.Champions(n.Bucket(), model)
+		chain, err := registry.ChampionChain(n.Bucket(), model)
 		if err == nil {
 			err = errors.Join(snapshot.WriteVersion(t.Context(), n.Bucket(), predicttest.Files(t, model, 1)),
 				registry.AppendChampion(t.Context(), chain, tidemill.Champion{Model: model, Seq: 1, Version: 1, Kind: "gate", By: "gate", Why: "test"}))

@@ -27,7 +27,7 @@ func (n *Node) routes() map[string]http.HandlerFunc {
 	all := n.page().Routes()
 	all[metricsRoute] = n.serveMetrics
 	all[appendRoute] = n.serveAppend
-	if !n.cfg.has(RoleServing) {
+	if !n.cfg.hasRole(RoleServing) {
 		all[healthRoute] = n.health
 	}
 	return all
@@ -40,7 +40,7 @@ func (n *Node) router(models http.Handler) http.Handler {
 		mux.Handle("/", models)
 	}
 	for pattern, h := range n.routes() {
-		guarded := n.guard(pattern, h)
+		guarded := n.authorizeRoute(pattern, h)
 		switch pattern {
 		case "/{$}":
 			guarded = rootHandler(guarded, models)
@@ -52,8 +52,8 @@ func (n *Node) router(models http.Handler) http.Handler {
 	return mux
 }
 
-// guard passes a request to h if the route's callTable entry allows it. It refuses and logs other requests.
-func (n *Node) guard(pattern string, h http.Handler) http.Handler {
+// authorizeRoute passes a request to h if the route's callTable entry allows it. It refuses and logs other requests.
+func (n *Node) authorizeRoute(pattern string, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := n.mayVisit(r, pattern); err != nil {
 			n.auditRequest(r, err)
@@ -87,9 +87,9 @@ func (n *Node) hasRole(r *http.Request, roles []string) error {
 	return rpc.Policy{Plain: !n.cfg.Security.TLS()}.CheckTLS(r.TLS, r.URL.Path, roles)
 }
 
-// watched returns a function that reports whether the sender of a request may watch a job, model or topic. Only an
+// watchAuthorizer returns a function that reports whether the sender of a request may watch a job, model or topic. Only an
 // access file restricts that.
-func (n *Node) watched(r *http.Request) func(name string) bool {
+func (n *Node) watchAuthorizer(r *http.Request) func(name string) bool {
 	seen := map[string]bool{}
 	return func(name string) bool {
 		ok, known := seen[name]
@@ -103,7 +103,7 @@ func (n *Node) watched(r *http.Request) func(name string) bool {
 
 // serveMetrics serves the metrics, without the series of models, jobs and topics that the caller may not watch.
 func (n *Node) serveMetrics(w http.ResponseWriter, r *http.Request) {
-	watched := n.watched(r)
+	watched := n.watchAuthorizer(r)
 	hidden := func(l *dto.LabelPair) bool {
 		return slices.Contains([]string{"model", "job", "topic"}, l.GetName()) && !watched(l.GetValue())
 	}

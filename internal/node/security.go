@@ -16,14 +16,14 @@ import (
 // checkCertificate refuses to start with a certificate that the other nodes would refuse.
 func (n *Node) checkCertificate() error {
 	addrs := []string{n.info.RPC}
-	if n.cfg.has(RoleStream) && n.cfg.StreamURL == "" {
+	if n.cfg.hasRole(RoleStream) && n.cfg.StreamURL == "" {
 		addrs = append(addrs, n.cfg.AdvertiseStream)
 	}
 	now := time.Now()
 	if err := n.cfg.Security.CheckOwn(now, rpc.AdvertisedHosts(addrs...), n.cfg.Roles); err != nil {
 		return err
 	}
-	if own, ok, err := n.cfg.Security.Own(); err == nil && ok && own.Expires.Sub(now) < rpc.Soon {
+	if own, ok, err := n.cfg.Security.ReadOwnCert(); err == nil && ok && own.Expires.Sub(now) < rpc.Soon {
 		n.log.Warn("the certificate expires soon; replace its files, no restart is needed", "on", own.Expires)
 	}
 	return nil

@@ -38,7 +38,7 @@ func TestServingLeavesInOrder(t *testing.T) {
 	if err := snapshot.WriteVersion(ctx, n.Bucket(), predicttest.Files(t, "m", 1)); err != nil {
 		t.Fatal(err)
 	}
-	chain, err := registry.Champions(n.Bucket(), "m")
+	chain, err := registry.ChampionChain(n.Bucket(), "m")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,9 +32,9 @@ type storeConn struct {
 // hostsStore reports whether a member hosts the object store, and returns the role that its certificate must have.
 func hostsStore(m cluster.Member) (role string, ok bool) {
 	switch {
-	case m.Has(RoleStore):
+	case m.HasRole(RoleStore):
 		return RoleStore, true
-	case m.Has(RoleStream) && !m.NoStore:
+	case m.HasRole(RoleStream) && !m.NoStore:
 		return RoleStream, true
 	}
 	return "", false
@@ -43,7 +43,7 @@ func hostsStore(m cluster.Member) (role string, ok bool) {
 // remoteStore opens the object store that another node hosts: a node with role store, or else the node with role
 // stream.
 func (n *Node) remoteStore(ctx context.Context) (*blob.Bucket, error) {
-	m, err := n.find(ctx, "the object store", func(m cluster.Member) bool {
+	m, err := n.waitForMember(ctx, "the object store", func(m cluster.Member) bool {
 		_, ok := hostsStore(m)
 		return ok
 	})
@@ -62,7 +62,7 @@ func (n *Node) remoteStore(ctx context.Context) (*blob.Bucket, error) {
 			return nil, tidemill.Invalid("both %s and %s host an object store", "start the one with role stream with --store -", store, stream)
 		}
 	}
-	if at := n.upstream.followed(); at.Stream != "" && !at.NoStore && !m.Has(RoleStore) {
+	if at := n.upstream.currentHost(); at.Stream != "" && !at.NoStore && !m.HasRole(RoleStore) {
 		m = at // Use the stream host that this node follows. The member found by gossip might run on a copy of that host's directory.
 	}
 	n.storeConn = &storeConn{n: n, last: m}
@@ -106,15 +106,15 @@ func nextStoreHost(members []cluster.Member, last cluster.Member, stream string)
 	return next
 }
 
-// follow returns the member that hosts the store, or that hosted it last. The caller holds mu.
-func (c *storeConn) follow() cluster.Member {
+// currentHost returns the member that hosts the store, or that hosted it last. The caller holds mu.
+func (c *storeConn) currentHost() cluster.Member {
 	if changed := c.n.cluster.Watch(); changed != c.changed {
 		c.changed, c.members = changed, slices.DeleteFunc(c.n.cluster.Members(), func(m cluster.Member) bool {
 			_, ok := hostsStore(m)
 			return !ok
 		})
 	}
-	next := nextStoreHost(c.members, c.last, c.n.upstream.followed().Stream)
+	next := nextStoreHost(c.members, c.last, c.n.upstream.currentHost().Stream)
 	if next.ID != c.last.ID {
 		c.n.log.Info("another node now hosts the object store", "member", next.ID, "before", c.last.ID)
 	}
@@ -126,7 +126,7 @@ func (c *storeConn) follow() cluster.Member {
 func (c *storeConn) liveAddress() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	m := c.follow()
+	m := c.currentHost()
 	if !slices.ContainsFunc(c.members, func(o cluster.Member) bool { return o.ID == m.ID }) {
 		return ""
 	}
@@ -137,7 +137,7 @@ func (c *storeConn) liveAddress() string {
 func (c *storeConn) conn() (*grpc.ClientConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	next := c.follow()
+	next := c.currentHost()
 	role, _ := hostsStore(next)
 	conn, err := c.n.dial(next.RPC, role)
 	if err != nil {

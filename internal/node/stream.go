@@ -33,7 +33,7 @@ func (n *Node) openStream(ctx context.Context, down *closers) (*nats.Conn, error
 	}
 	var nc *nats.Conn
 	var err error
-	if n.cfg.embeds() {
+	if n.cfg.hostsEmbeddedStream() {
 		if err := n.checkSoleHost(ctx); err != nil {
 			return nil, err
 		}
@@ -57,8 +57,8 @@ func (n *Node) openStream(ctx context.Context, down *closers) (*nats.Conn, error
 	return nc, nil
 }
 
-// embeds reports whether this node hosts the embedded stream.
-func (c *Config) embeds() bool { return c.has(RoleStream) && c.StreamURL == "" }
+// hostsEmbeddedStream reports whether this node hosts the embedded stream.
+func (c *Config) hostsEmbeddedStream() bool { return c.hasRole(RoleStream) && c.StreamURL == "" }
 
 // startBroker starts the embedded stream, and announces its address by gossip.
 func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, error) {
@@ -83,7 +83,7 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 		}
 		cfg.TLS, cfg.Allow = tls, streamPermissions
 	}
-	diskspace.NewReserve(n.cfg.DataDir, n.cfg.MaxDisk).Give()
+	diskspace.NewReserve(n.cfg.DataDir, n.cfg.MaxDisk).ReleaseIfNearlyFull()
 	if diskspace.NewQuota(n.cfg.DataDir, n.cfg.MaxDisk).Short() {
 		switch err := n.freeSpaceAtStart(ctx, cfg); {
 		case errors.Is(err, errStillOpen):
@@ -151,7 +151,7 @@ func (n *Node) dialStream(ctx context.Context) (*nats.Conn, error) {
 		n.newStreamConn = func(ctx context.Context) (*nats.Conn, error) { return n.dialStreamHost(ctx, cfg) }
 		return n.newStreamConn(ctx)
 	}
-	addr, _, err := broker.Address(n.cfg.StreamURL, broker.Access{})
+	addr, _, err := broker.ParseAddresses(n.cfg.StreamURL, broker.Access{})
 	if err != nil {
 		return nil, err
 	}

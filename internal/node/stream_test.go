@@ -154,7 +154,7 @@ func TestStreamTakesNewCertificates(t *testing.T) {
 	// shown waits until the client has reconnected to a server that presents the certificate from dir.
 	shown := func(dir string) {
 		t.Helper()
-		want, ok, err := secured(dir, RoleStream).Own()
+		want, ok, err := secured(dir, RoleStream).ReadOwnCert()
 		if err != nil || !ok {
 			t.Fatal(err)
 		}

@@ -16,7 +16,7 @@ import (
 // node's own certificate does not permit (streamPermissions). The NATS server would not respond to them, and the caller
 // would wait.
 func (n *Node) offeredStream() source.Stream {
-	own, ok, err := n.cfg.Security.Own()
+	own, ok, err := n.cfg.Security.ReadOwnCert()
 	has := func(role string) bool { return slices.Contains(own.Roles, role) }
 	if err != nil || !ok || n.cfg.StreamURL != "" || has(RoleStream) || has(RoleTrainer) || has(rpc.RoleAdmin) {
 		return n.stream

@@ -76,12 +76,12 @@ func webServer(h http.Handler, secure bool) *http.Server {
 	// A client may open a spare connection and send its first request much later. The header timeout therefore equals
 	// the idle timeout; a shorter one would fail requests that are sent just as the connection is closed.
 	const idle = 2 * time.Minute
-	return &http.Server{Handler: h, ReadHeaderTimeout: idle, IdleTimeout: idle, MaxHeaderBytes: 1 << 16, Protocols: protocolsOf(secure)}
+	return &http.Server{Handler: h, ReadHeaderTimeout: idle, IdleTimeout: idle, MaxHeaderBytes: 1 << 16, Protocols: httpVersions(secure)}
 }
 
-// protocolsOf returns the HTTP versions that a port supports. Without TLS, HTTP/2 works only for clients with prior
+// httpVersions returns the HTTP versions that a port supports. Without TLS, HTTP/2 works only for clients with prior
 // knowledge.
-func protocolsOf(secure bool) *http.Protocols {
+func httpVersions(secure bool) *http.Protocols {
 	p := new(http.Protocols)
 	p.SetHTTP1(true)
 	p.SetHTTP2(secure)

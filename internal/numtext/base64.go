@@ -2,15 +2,15 @@ package numtext
 
 import "strconv"
 
-// Base64 detects a column of decimals in base64, as Kafka Connect writes them in JSON. The zero value has seen no
+// Base64Detector detects a column of decimals in base64, as Kafka Connect writes them in JSON. The zero value has seen no
 // values.
-type Base64 struct {
+type Base64Detector struct {
 	values, padded, odd int
 	not                 bool
 }
 
 // Add adds a text value.
-func (b *Base64) Add(text []byte) {
+func (b *Base64Detector) Add(text []byte) {
 	if b.not || len(text) == 0 {
 		return
 	}
@@ -41,13 +41,13 @@ func (b *Base64) Add(text []byte) {
 	}
 }
 
-// Likely reports whether the values look like such decimals. All must be short texts in base64. Some must end in
+// LooksLikeDecimals reports whether the values look like such decimals. All must be short texts in base64. Some must end in
 // padding, or half of at least 20 must have four characters in a mix of cases that words do not have.
-func (b *Base64) Likely() bool {
+func (b *Base64Detector) LooksLikeDecimals() bool {
 	return !b.not && (b.padded > 0 || b.values >= 20 && 2*b.odd >= b.values)
 }
 
-// Base64Notice returns the notice for a column of which Base64.Likely is true.
+// Base64Notice returns the notice for a column of which Base64Detector.LooksLikeDecimals is true.
 func Base64Notice(column string) string {
 	return "column " + strconv.Quote(column) + " looks like decimals in base64, and is read as text. If Debezium writes it, set the connector's decimal.handling.mode to string or double"
 }

@@ -22,8 +22,8 @@ func (u LossUnit) Mean() string {
 	return "mean loss"
 }
 
-// Of converts a mean loss.
-func (u LossUnit) Of(loss float64) float64 {
+// ConvertLoss converts a mean loss.
+func (u LossUnit) ConvertLoss(loss float64) float64 {
 	if u.Regression {
 		return math.Sqrt(2 * max(0, loss))
 	}
@@ -31,7 +31,7 @@ func (u LossUnit) Of(loss float64) float64 {
 }
 
 // Ratio converts the ratio of two mean losses.
-func (u LossUnit) Ratio(ratio float64) float64 { return u.Of(ratio) / u.Of(1) }
+func (u LossUnit) Ratio(ratio float64) float64 { return u.ConvertLoss(ratio) / u.ConvertLoss(1) }
 
 // Gain converts the share by which one mean loss is below another.
 func (u LossUnit) Gain(gain float64) float64 { return 1 - u.Ratio(1-gain) }

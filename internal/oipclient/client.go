@@ -61,8 +61,8 @@ func (c *Client) Inputs(ctx context.Context, model, version string) ([]Input, er
 	return d.Wants, err
 }
 
-// A Description lists the inputs and the optional outputs of a model version.
-type Description struct {
+// A ModelMetadata lists the inputs and the optional outputs of a model version.
+type ModelMetadata struct {
 	Wants []Input // columns that a request must contain
 	Fills []Input // optional columns, which the replica fills in if a request lacks them
 	Makes []Input // computed columns that the replica can return; see Explain
@@ -78,16 +78,16 @@ type Description struct {
 	Further []string
 }
 
-// Forecasts reports whether the version forecasts series.
-func (d *Description) Forecasts() bool {
+// IsForecaster reports whether the version forecasts series.
+func (d *ModelMetadata) IsForecaster() bool {
 	return slices.ContainsFunc(d.Fills, func(in Input) bool { return strings.HasSuffix(in.Name, windowed.BeyondSuffix) })
 }
 
-// Describe returns the Description of a model version. Version "" means the champion.
-func (c *Client) Describe(ctx context.Context, model, version string) (Description, error) {
+// Describe returns the ModelMetadata of a model version. Version "" means the champion.
+func (c *Client) Describe(ctx context.Context, model, version string) (ModelMetadata, error) {
 	m, err := c.rpc.ModelMetadata(ctx, &servingpb.ModelMetadataRequest{Name: model, Version: version})
 	if err != nil {
-		return Description{}, err
+		return ModelMetadata{}, err
 	}
 	of := func(all []*servingpb.ModelMetadataResponse_TensorMetadata) []Input {
 		var in []Input
@@ -96,7 +96,7 @@ func (c *Client) Describe(ctx context.Context, model, version string) (Descripti
 		}
 		return in
 	}
-	d := Description{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs), Unresolved, int(m.Parameters["max_rows"].GetInt64Param()), "", m.Parameters["watermark_ms"].GetInt64Param(), nil}
+	d := ModelMetadata{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs), Unresolved, int(m.Parameters["max_rows"].GetInt64Param()), "", m.Parameters["watermark_ms"].GetInt64Param(), nil}
 	for _, out := range m.Outputs[min(1, len(m.Outputs)):] {
 		d.Further = append(d.Further, out.Name)
 	}
@@ -140,7 +140,7 @@ func (c *Client) Predict(ctx context.Context, model, version string, columns []s
 		return e.Answer, nil
 	}
 
-	req, err := request(model, version, columns, rows)
+	req, err := newInferRequest(model, version, columns, rows)
 	if err != nil {
 		return Answer{}, err
 	}
@@ -148,7 +148,7 @@ func (c *Client) Predict(ctx context.Context, model, version string, columns []s
 	if err != nil {
 		return Answer{}, err
 	}
-	return answer(resp)
+	return decodeAnswer(resp)
 }
 
 // Explained is an Answer together with the computed columns and contributions that were requested.
@@ -158,18 +158,18 @@ type Explained struct {
 	// MemoryThrough is the append time of the newest row in the windowed aggregates. It is zero if the model has none
 	// or they have no row yet.
 	MemoryThrough time.Time
-	Stale         bool           // true if the windowed aggregates are no longer being updated, or the version is old
-	Contributions *Contributions // contributions of the columns; nil unless requested
-	Words         [][]Word       // contributions of words, indexed by row; nil unless requested
+	Stale         bool                 // true if the windowed aggregates are no longer being updated, or the version is old
+	Contributions *Contributions       // contributions of the columns; nil unless requested
+	Words         [][]WordContribution // contributions of words, indexed by row; nil unless requested
 }
 
 const prediction = "prediction"
 
 // Explain is like Predict, but also requests computed columns and contributions. The argument made names the computed
-// columns, which must be in Description.Makes, and detail selects the contributions. A request for contributions may
+// columns, which must be in ModelMetadata.Makes, and detail selects the contributions. A request for contributions may
 // have at most 64 rows.
-func (c *Client) Explain(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch, made []string, detail Detail) (*Explained, error) {
-	req, err := request(model, version, columns, rows)
+func (c *Client) Explain(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch, made []string, detail ContributionDetail) (*Explained, error) {
+	req, err := newInferRequest(model, version, columns, rows)
 	if err != nil {
 		return nil, err
 	}
@@ -188,7 +188,7 @@ func (c *Client) Explain(ctx context.Context, model, version string, columns []s
 	}
 	resp.Outputs, resp.RawOutputContents = outputs[:1], raw[:1]
 	e := &Explained{Stale: resp.Parameters["stale"].GetBoolParam()}
-	if e.Answer, err = answer(resp); err != nil {
+	if e.Answer, err = decodeAnswer(resp); err != nil {
 		return nil, err
 	}
 	if ms := resp.Parameters["memory_through_ms"].GetInt64Param(); ms > 0 {
@@ -250,7 +250,7 @@ type Prepared struct{ message rpc.Encoded }
 
 // Prepare encodes the request that Predict would send.
 func Prepare(model, version string, columns []string, rows arrow.RecordBatch) (*Prepared, error) {
-	req, err := request(model, version, columns, rows)
+	req, err := newInferRequest(model, version, columns, rows)
 	if err != nil {
 		return nil, err
 	}
@@ -258,16 +258,16 @@ func Prepare(model, version string, columns []string, rows arrow.RecordBatch) (*
 	return &Prepared{message}, err
 }
 
-// Ask sends a prepared request, over a connection that rpc.Dial made.
-func (c *Client) Ask(ctx context.Context, p *Prepared) (Answer, error) {
+// SendPrepared sends a prepared request, over a connection that rpc.Dial made.
+func (c *Client) SendPrepared(ctx context.Context, p *Prepared) (Answer, error) {
 	resp := new(servingpb.ModelInferResponse)
 	if err := c.conn.Invoke(ctx, servingpb.GRPCInferenceService_ModelInfer_FullMethodName, p.message, resp); err != nil {
 		return Answer{}, err
 	}
-	return answer(resp)
+	return decodeAnswer(resp)
 }
 
-func request(model, version string, columns []string, rows arrow.RecordBatch) (*servingpb.ModelInferRequest, error) {
+func newInferRequest(model, version string, columns []string, rows arrow.RecordBatch) (*servingpb.ModelInferRequest, error) {
 	req := &servingpb.ModelInferRequest{ModelName: model, ModelVersion: version}
 	for _, name := range columns {
 		at := rows.Schema().FieldIndices(name)
@@ -279,7 +279,7 @@ func request(model, version string, columns []string, rows arrow.RecordBatch) (*
 		lengths := ""
 		if l, ok := col.(array.ListLike); ok {
 			var width int64
-			if col, width, lengths, err = elements(l); err == nil {
+			if col, width, lengths, err = flattenLists(l); err == nil {
 				defer col.Release()
 				shape = append(shape, width)
 			}
@@ -293,7 +293,7 @@ func request(model, version string, columns []string, rows arrow.RecordBatch) (*
 			return nil, fmt.Errorf("column %q: %w", name, err)
 		}
 		input := &servingpb.ModelInferRequest_InferInputTensor{Name: name, Datatype: datatype, Shape: shape}
-		for parameter, value := range map[string]string{servingpb.ParamNulls: tensor.Nulls(col), servingpb.ParamLengths: lengths} {
+		for parameter, value := range map[string]string{servingpb.ParamNulls: tensor.FormatNullPositions(col), servingpb.ParamLengths: lengths} {
 			if value == "" {
 				continue
 			}
@@ -321,8 +321,8 @@ func (a Answer) Less(offset float64) []float32 {
 	return out
 }
 
-// answer decodes the predictions of an inference response, which are its first output.
-func answer(resp *servingpb.ModelInferResponse) (Answer, error) {
+// decodeAnswer decodes the predictions of an inference response, which are its first output.
+func decodeAnswer(resp *servingpb.ModelInferResponse) (Answer, error) {
 	if len(resp.Outputs) == 0 || len(resp.RawOutputContents) != len(resp.Outputs) || len(resp.RawOutputContents[0])%4 != 0 {
 		return Answer{}, fmt.Errorf("the answer has %d outputs: %w", len(resp.Outputs), tidemill.ErrCorrupt)
 	}
@@ -349,9 +349,9 @@ func answer(resp *servingpb.ModelInferResponse) (Answer, error) {
 	return a, nil
 }
 
-// elements returns the values of all lists in order, and the greatest length. lengths is the value of servingpb.ParamLengths, or "" if all
+// flattenLists returns the values of all lists in order, and the greatest length. lengths is the value of servingpb.ParamLengths, or "" if all
 // lists are present and equally long. The caller releases the values.
-func elements(l array.ListLike) (values arrow.Array, width int64, lengths string, err error) {
+func flattenLists(l array.ListLike) (values arrow.Array, width int64, lengths string, err error) {
 	parts, each := []arrow.Array{array.NewSlice(l.ListValues(), 0, 0)}, make([]string, l.Len())
 	for i := range each {
 		each[i] = "-1"

@@ -29,31 +29,31 @@ const Contributing = "contributions"
 
 const wordsOutput = "word_contributions"
 
-// Detail selects the contributions that Explain requests. Each level includes the one before it.
-type Detail int
+// ContributionDetail selects the contributions that Explain requests. Each level includes the one before it.
+type ContributionDetail int
 
-// Levels of Detail.
+// Levels of ContributionDetail.
 const (
-	NoDetail Detail = iota
+	NoDetail ContributionDetail = iota
 	OfColumns
 	OfWords
 )
 
-// A Word is the contribution of one word of a text, compared with the same row and an empty text.
-type Word struct {
+// A WordContribution is the contribution of one word of a text, compared with the same row and an empty text.
+type WordContribution struct {
 	Column string `json:"column"`
 	Word   string `json:"word"`
 	Value  any    `json:"contribution"` // a float64, or a []any with one value per class
 }
 
 // decodeWords decodes the response output named by wordsOutput.
-func decodeWords(raw []byte, rows int) ([][]Word, error) {
+func decodeWords(raw []byte, rows int) ([][]WordContribution, error) {
 	column, err := tensor.Decode("BYTES", raw, "", rows)
 	if err != nil {
 		return nil, err
 	}
 	defer column.Release()
-	out := make([][]Word, rows)
+	out := make([][]WordContribution, rows)
 	for i := range out {
 		if err := json.Unmarshal([]byte(column.ValueStr(i)), &out[i]); err != nil {
 			return nil, fmt.Errorf("the contributions of words: %v: %w", err, tidemill.ErrCorrupt)

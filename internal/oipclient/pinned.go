@@ -32,37 +32,37 @@ const (
 // answer.
 const Unresolved = -1
 
-// Pinned sends any number of requests to one stored version of a model, without its live updates. It is safe for concurrent use.
+// PinnedVersion sends any number of requests to one stored version of a model, without its live updates. It is safe for concurrent use.
 //
 // A replica of an earlier release cannot hold a version. Requests then fail once that replica has unloaded it.
-type Pinned struct {
-	Description
+type PinnedVersion struct {
+	ModelMetadata
 	client *Client
 	model  string
 	stop   func()
 
-	mu       sync.Mutex // guards the fields below, and Description.Version
+	mu       sync.Mutex // guards the fields below, and ModelMetadata.Version
 	name     string     // version name that requests use
 	constant *Answer    // cached answer for one row, if the pinned version is the constant baseline
 }
 
 // Pin resolves a version's name, where "" is the champion, and holds the version until Close.
-func (c *Client) Pin(ctx context.Context, model, version string) (*Pinned, error) {
+func (c *Client) Pin(ctx context.Context, model, version string) (*PinnedVersion, error) {
 	if version == "" {
 		version = "champion"
 	}
-	p := &Pinned{client: c, model: model, name: version, stop: func() {}}
+	p := &PinnedVersion{client: c, model: model, name: version, stop: func() {}}
 	var err error
-	p.Description, err = c.Describe(ctx, model, holdPrefix+version)
+	p.ModelMetadata, err = c.Describe(ctx, model, holdPrefix+version)
 	// either the replica runs an earlier release without holds, or the name is invalid anyway
 	if errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) {
-		p.Description, err = c.Describe(ctx, model, version)
+		p.ModelMetadata, err = c.Describe(ctx, model, version)
 		return p, err
 	}
 	if err != nil {
 		return nil, err
 	}
-	name := holdPrefix + strconv.FormatInt(p.Description.Version, 10)
+	name := holdPrefix + strconv.FormatInt(p.ModelMetadata.Version, 10)
 	ctx, cancel := context.WithCancel(ctx)
 	var renewing sync.WaitGroup
 	renewing.Go(func() {
@@ -75,18 +75,18 @@ func (c *Client) Pin(ctx context.Context, model, version string) (*Pinned, error
 }
 
 // Close lets the replica release the version.
-func (p *Pinned) Close() { p.stop() }
+func (p *PinnedVersion) Close() { p.stop() }
 
 // Name returns the version name to use in a request.
-func (p *Pinned) Name() string {
+func (p *PinnedVersion) Name() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.name
 }
 
-// Answered returns an error if an answer came from a version other than the pinned one. If the version is still
+// CheckAnswerVersion returns an error if an answer came from a version other than the pinned one. If the version is still
 // Unresolved, the first answer determines it.
-func (p *Pinned) Answered(version int64) error {
+func (p *PinnedVersion) CheckAnswerVersion(version int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.Version == Unresolved {
@@ -103,7 +103,7 @@ func (p *Pinned) Answered(version int64) error {
 
 // Predict returns the predictions for one or more rows, in as many requests as it takes. named is as for
 // Client.Predict.
-func (p *Pinned) Predict(ctx context.Context, rows arrow.RecordBatch, named ...string) (Answer, error) {
+func (p *PinnedVersion) Predict(ctx context.Context, rows arrow.RecordBatch, named ...string) (Answer, error) {
 	columns, step := p.Columns(rows.Schema()), int64(p.RequestRows())
 	var all Answer
 	parts := make([][]arrow.Array, len(named))
@@ -130,7 +130,7 @@ func (p *Pinned) Predict(ctx context.Context, rows arrow.RecordBatch, named ...s
 	return all, nil
 }
 
-func (p *Pinned) request(ctx context.Context, columns []string, rows arrow.RecordBatch, named []string) (Answer, error) {
+func (p *PinnedVersion) request(ctx context.Context, columns []string, rows arrow.RecordBatch, named []string) (Answer, error) {
 	n := int(rows.NumRows())
 	p.mu.Lock()
 	name, constant := p.name, p.constant
@@ -151,7 +151,7 @@ func (p *Pinned) request(ctx context.Context, columns []string, rows arrow.Recor
 	if a.Outputs < 1 || len(a.Predictions) != n*a.Outputs {
 		return a, fmt.Errorf("%d predictions for %d rows: %w", len(a.Predictions), n, tidemill.ErrCorrupt)
 	}
-	if err := p.Answered(a.Version); err != nil {
+	if err := p.CheckAnswerVersion(a.Version); err != nil {
 		return a, err
 	}
 	if a.Version == 0 {
@@ -164,7 +164,7 @@ func (p *Pinned) request(ctx context.Context, columns []string, rows arrow.Recor
 
 // Columns returns the columns to send for rows with this schema: all required ones, and the optional ones that the rows
 // have.
-func (d *Description) Columns(schema *arrow.Schema) []string {
+func (d *ModelMetadata) Columns(schema *arrow.Schema) []string {
 	var names []string
 	for _, in := range d.Wants {
 		names = append(names, in.Name)
@@ -177,8 +177,8 @@ func (d *Description) Columns(schema *arrow.Schema) []string {
 	return names
 }
 
-// Windows returns the windowed aggregates that the replica fills in for rows with this schema.
-func (d *Description) Windows(schema *arrow.Schema) []string {
+// ServerFilledWindows returns the windowed aggregates that the replica fills in for rows with this schema.
+func (d *ModelMetadata) ServerFilledWindows(schema *arrow.Schema) []string {
 	var names []string
 	for _, in := range d.Fills {
 		if !schema.HasField(in.Name) && slices.ContainsFunc(d.Makes, func(m Input) bool { return m.Name == in.Name }) {
@@ -189,7 +189,7 @@ func (d *Description) Windows(schema *arrow.Schema) []string {
 }
 
 // RequestRows returns the number of rows to send in one request.
-func (d *Description) RequestRows() int {
+func (d *ModelMetadata) RequestRows() int {
 	switch {
 	case slices.ContainsFunc(d.Wants, func(in Input) bool { return in.List }):
 		return 1 // a replica of an earlier release takes only equally long lists in a request

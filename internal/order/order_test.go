@@ -19,7 +19,7 @@ type place struct {
 
 // expand lists the partition and offset of each position in a merged order, given the offsets at which the order
 // begins.
-func expand(from tidemill.Cut, picks Picks) (out []place) {
+func expand(from tidemill.Cut, picks EncodedOrder) (out []place) {
 	at := from.Clone()
 	for p, n := range picks.All() {
 		for range n {
@@ -53,7 +53,7 @@ func (t topic) merge(from tidemill.Cut, stops []tidemill.Cut, size func() int64,
 	begin := make(tidemill.Cut, len(from))
 	m := NewMerge(MergeConfig{From: from, Stops: append(stops, t.end), Bounded: true, Begin: begin, Backlog: t.end}, t.end)
 	read := from.Clone()
-	var picks Picks
+	var picks EncodedOrder
 	for !m.Done() {
 		p := next()
 		for k := 0; k < len(read) && read[p] == t.end[p]; k++ {
@@ -185,9 +185,9 @@ func TestQueueAndSpans(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		from := tidemill.Cut{3, 0, 1 << 40}
 		q := NewQueue(7, from)
-		var all Picks
+		var all EncodedOrder
 		for range rapid.IntRange(0, 5).Draw(t, "adds") {
-			var picks Picks
+			var picks EncodedOrder
 			for range rapid.IntRange(0, 6).Draw(t, "entries") {
 				picks = picks.Append(rapid.IntRange(0, 2).Draw(t, "p"), rapid.Int64Range(1, 200).Draw(t, "n"))
 			}
@@ -266,7 +266,7 @@ func TestShortBatchesDoNotMoveLaterBoundaries(t *testing.T) {
 }
 
 func FuzzDecodeSpan(f *testing.F) {
-	f.Add((&Span{Rank: 9, From: tidemill.Cut{4, 5}, Picks: Picks{}.Append(1, 1).Append(0, 300)}).Encode())
+	f.Add((&Span{Rank: 9, From: tidemill.Cut{4, 5}, Picks: EncodedOrder{}.Append(1, 1).Append(0, 300)}).Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := DecodeSpan(b)
 		if err != nil {
@@ -297,11 +297,11 @@ func TestRoundsGrowByLanes(t *testing.T) {
 		s.Train.FirstBatch = rapid.IntRange(1, s.Train.Round).Draw(t, "first")
 		last := int64(0)
 		for rows := int64(0); rows < int64(tidemill.BatchGrowth+2)*int64(s.Train.Round); {
-			size, count := SizeAt(s, rows)
+			size, count := RoundSizeAt(s, rows)
 			if size < last || size > max(int64(s.Train.FirstBatch), rows/tidemill.BatchGrowth) || count < 1 {
 				t.Fatalf("after %d rows, %d rounds of %d follow rounds of %d", rows, count, size, last)
 			}
-			if rest, _ := SizeAt(s, rows+1); size > 1 && rest != size-1 {
+			if rest, _ := RoundSizeAt(s, rows+1); size > 1 && rest != size-1 {
 				t.Fatalf("a round of %d that is cut short after one row continues with %d", size, rest)
 			}
 			rows, last = rows+size, size

@@ -33,16 +33,16 @@ func (r Rounds) Step(i int) int64 {
 	return (r.Rows + n - 1 - int64(i)) / n
 }
 
-// SizeAt returns the size of a job's rounds after it has trained on the given number of rows, and how many rounds have
+// RoundSizeAt returns the size of a job's rounds after it has trained on the given number of rows, and how many rounds have
 // that size before it grows. After a short round, the next has the rest of the interrupted one, as in BatchesAt.
-func SizeAt(s *tidemill.Spec, rows int64) (size, count int64) {
-	return aligned(rows, func(rows int64) (int64, int64) { return scheduledAt(s, rows) })
+func RoundSizeAt(s *tidemill.Spec, rows int64) (size, count int64) {
+	return aligned(rows, func(rows int64) (int64, int64) { return scheduledRoundSizeAt(s, rows) })
 }
 
-// scheduledAt is like SizeAt, for a job without short rounds. The rounds equal the batches that a single-partition topic
+// scheduledRoundSizeAt is like RoundSizeAt, for a job without short rounds. The rounds equal the batches that a single-partition topic
 // would have with a train.batch of RoundRows. If the job's batches do not grow, the first round has the size of one
 // batch. With edition.SteppedRounds, rounds of several lanes grow by one lane at a time instead of doubling.
-func scheduledAt(s *tidemill.Spec, rows int64) (size, count int64) {
+func scheduledRoundSizeAt(s *tidemill.Spec, rows int64) (size, count int64) {
 	t, most := &s.Train, RoundRows(&s.Train)
 	whole := tidemill.TrainSpec{Batch: int(most), FirstBatch: cmp.Or(t.FirstBatch, t.Batch), Growth: t.Growth, Rest: t.Rest}
 	size, count = whole.BatchesAt(rows)
@@ -60,8 +60,8 @@ func shareRows(t *tidemill.TrainSpec) int64 {
 	return (RoundRows(t) + int64(t.Lanes) - 1) / int64(t.Lanes)
 }
 
-// lanesFor returns the number of lanes that share a round of the given size.
-func lanesFor(t *tidemill.TrainSpec, size int64) int {
+// laneCountForSize returns the number of lanes that share a round of the given size.
+func laneCountForSize(t *tidemill.TrainSpec, size int64) int {
 	return int((size + shareRows(t) - 1) / shareRows(t))
 }
 
@@ -97,11 +97,11 @@ func aligned(rows int64, schedule func(rows int64) (size, count int64)) (size, c
 // only on its size.
 func Next(s *tidemill.Spec, rows, available int64, short bool) Rounds {
 	t := &s.Train
-	size, count := SizeAt(s, rows)
+	size, count := RoundSizeAt(s, rows)
 	if available < size && available > 0 && short {
 		size = available
 	}
-	r := Rounds{Rows: size, Count: min(count, available/size), Lanes: lanesFor(t, size)}
+	r := Rounds{Rows: size, Count: min(count, available/size), Lanes: laneCountForSize(t, size)}
 	if groups := int64(t.Lanes / r.Lanes); groups > 1 && rows >= 0 {
 		r.FirstLane = int(rows/turnRows%groups) * r.Lanes
 		r.Count = min(r.Count, (turnRows-rows%turnRows+size-1)/size)
@@ -109,15 +109,15 @@ func Next(s *tidemill.Spec, rows, available int64, short bool) Rounds {
 	return r
 }
 
-// A Share describes which positions of the merged log one lane trains in a series of equal rounds. The field Every is
+// A LaneShare describes which positions of the merged log one lane trains in a series of equal rounds. The field Every is
 // the length of a round. In each round the lane gets Rows consecutive positions, which start Skip positions after the
 // round's beginning.
-type Share struct{ Skip, Rows, Every int64 }
+type LaneShare struct{ Skip, Rows, Every int64 }
 
-// ShareOf returns the positions that a lane trains in each round of run. The argument lanes is the job's number of
+// LaneShareOf returns the positions that a lane trains in each round of run. The argument lanes is the job's number of
 // lanes; entries of run.Parts that are not lanes are ignored.
-func ShareOf(run *tidemill.Run, lane, lanes int) Share {
-	var s Share
+func LaneShareOf(run *tidemill.Run, lane, lanes int) LaneShare {
+	var s LaneShare
 	for _, p := range run.Parts {
 		if p.Partition == lane {
 			s.Skip, s.Rows = s.Every, p.Step
@@ -129,26 +129,26 @@ func ShareOf(run *tidemill.Run, lane, lanes int) Share {
 	return s
 }
 
-// Earlier returns the positions of each round that precede the lane's.
-func (s Share) Earlier() Share { return Share{Rows: s.Skip, Every: s.Every} }
+// PrecedingShare returns the positions of each round that precede the lane's.
+func (s LaneShare) PrecedingShare() LaneShare { return LaneShare{Rows: s.Skip, Every: s.Every} }
 
-// Of returns the number of positions that the share has in a span of whole rounds.
-func (s Share) Of(span Span) int64 { return span.Rows / s.Every * s.Rows }
+// CountInSpan returns the number of positions that the share has in a span of whole rounds.
+func (s LaneShare) CountInSpan(span Span) int64 { return span.Rows / s.Every * s.Rows }
 
 // Rank returns the position in the merged log of the lane's i-th row, counted from the beginning of the first round.
-func (s Share) Rank(i int64) int64 { return i/s.Rows*s.Every + s.Skip + i%s.Rows }
+func (s LaneShare) Rank(i int64) int64 { return i/s.Rows*s.Every + s.Skip + i%s.Rows }
 
 // LanesAt returns the number of lanes that share a full round after the given number of rows.
 func LanesAt(s *tidemill.Spec, rows int64) int {
-	size, _ := scheduledAt(s, rows)
-	return lanesFor(&s.Train, size)
+	size, _ := scheduledRoundSizeAt(s, rows)
+	return laneCountForSize(&s.Train, size)
 }
 
 // AllLanesAt returns the number of rows after which a job's rounds are large enough to use all its lanes.
 func AllLanesAt(s *tidemill.Spec) (rows int64) {
 	for t := &s.Train; ; {
-		size, count := scheduledAt(s, rows)
-		if lanesFor(t, size) >= t.Lanes || size >= RoundRows(t) {
+		size, count := scheduledRoundSizeAt(s, rows)
+		if laneCountForSize(t, size) >= t.Lanes || size >= RoundRows(t) {
 			return rows
 		}
 		rows += size * count

@@ -82,8 +82,8 @@ func (s *Scorer) readCounted(rows arrow.RecordBatch) {
 	}
 }
 
-// Detector returns the stepper of a model without a label, with the terms of rows. The Scorer must just have predicted them.
-func (s *Scorer) Detector(rows arrow.RecordBatch) (*anomaly.Stepper, error) {
+// AnomalyStepper returns the stepper of a model without a label, with the terms of rows. The Scorer must just have predicted them.
+func (s *Scorer) AnomalyStepper(rows arrow.RecordBatch) (*anomaly.Stepper, error) {
 	if n := int(rows.NumRows()); n != s.in.N { // the rows were predicted in parts
 		if _, err := s.predict(make([]float32, 0, n), rows); err != nil {
 			return nil, err
@@ -95,7 +95,7 @@ func (s *Scorer) Detector(rows arrow.RecordBatch) (*anomaly.Stepper, error) {
 // anomalyColumn computes one of the UsualOutputs for rows, which the Scorer has just predicted. The caller releases the result.
 func (s *Scorer) anomalyColumn(name string, rows arrow.RecordBatch) (arrow.Array, error) {
 	m := s.m.compiled
-	step, err := s.Detector(rows)
+	step, err := s.AnomalyStepper(rows)
 	if err != nil {
 		return nil, err
 	}
@@ -129,14 +129,14 @@ func (s *Scorer) anomalyColumn(name string, rows arrow.RecordBatch) (arrow.Array
 // ExactContributions returns the columns that the features of a model without a label read, and the contribution of each
 // to the scores of rows, [rows × columns]. The Scorer must just have predicted the rows.
 func (s *Scorer) ExactContributions(rows arrow.RecordBatch) (columns []string, values []float64, err error) {
-	step, err := s.Detector(rows)
+	step, err := s.AnomalyStepper(rows)
 	if err != nil {
 		return nil, nil, err
 	}
 	features := s.m.Spec().Features
 	columnOf := make([]int, len(features))
 	for j := range features {
-		name := anomaly.ColumnOf(&features[j])
+		name := anomaly.ReasonColumn(&features[j])
 		if !slices.Contains(columns, name) {
 			columns = append(columns, name)
 		}

@@ -39,7 +39,7 @@ func (m *Model) EventTime() *feature.Column {
 	// Numbers and strings can encode a time in many ways. The encoding matters unless the model reads only parts such
 	// as the hour and weekday.
 	other := func(f tidemill.FeatureSpec) bool { return f.Column == name && f.Part == "" }
-	if !parts(name) || slices.ContainsFunc(spec.Features, other) || len(m.Features().Computed()) > 0 {
+	if !parts(name) || slices.ContainsFunc(spec.Features, other) || len(m.Features().ComputedColumns()) > 0 {
 		return nil
 	}
 	return &times[0]
@@ -53,8 +53,8 @@ func isTime(t arrow.DataType) bool {
 	return false
 }
 
-// Reads returns the topic's columns that the model needs from requests, sorted. The event time is not among them.
-func (m *Model) Reads() []string {
+// RequiredColumns returns the topic's columns that the model needs from requests, sorted. The event time is not among them.
+func (m *Model) RequiredColumns() []string {
 	var names []string
 	now := m.EventTime()
 	for _, c := range m.Columns() {
@@ -62,8 +62,8 @@ func (m *Model) Reads() []string {
 			names = append(names, c.Name)
 		}
 	}
-	if plan := m.Memory(); plan.Aggregates() {
-		for _, f := range plan.Requested() {
+	if plan := m.WindowPlan(); plan.HasAggregates() {
+		for _, f := range plan.RequestColumns() {
 			if !slices.ContainsFunc(plan.TimeFields(), func(t arrow.Field) bool { return t.Name == f.Name }) {
 				names = append(names, f.Name)
 			}

@@ -27,7 +27,7 @@ type Model struct {
 	version  tidemill.Version
 	compiled *model.Model
 	state    *feature.State
-	learned  []byte // learned state of an engine that implements engine.Learner; nil for other engines
+	learned  []byte // learned state of an engine that implements engine.StatefulModel; nil for other engines
 	tables   []*table
 	dense    [][]float32
 	probes   snapshot.Probes
@@ -35,12 +35,12 @@ type Model struct {
 	stream   map[string]bool // set of the topic's column names
 	names    colname.Set     // names of the topic's columns and of the job's computed columns
 	shared   []*sparse.Table // the layers that came from a snapshot.Cache
-	updates  []update        // live updates, oldest first; each adds one layer on top of every table
+	updates  []mergedDeltas  // live updates, oldest first; each adds one layer on top of every table
 	rootCut  tidemill.Cut    // topic offsets up to which the tables are trained, not counting live updates
 
-	allocator *snapshot.Beside   // allocator that owns this version's table memory
-	borrowed  []*snapshot.Beside // allocators of other versions whose memory the tables refer to; the first holds the lowest layer
-	part      int                // number of rows that PredictParts computes at a time; see partWork
+	allocator *snapshot.BackgroundLoad   // allocator that owns this version's table memory
+	borrowed  []*snapshot.BackgroundLoad // allocators of other versions whose memory the tables refer to; the first holds the lowest layer
+	part      int                        // number of rows that PredictParts computes at a time; see partWork
 }
 
 // partWork is the number of multiplications by dense weights that PredictParts does before it yields to other requests.
@@ -49,22 +49,22 @@ const partWork = 1 << 28
 
 // Load builds a Model from a version's files. It keeps them, so the caller must not change them afterwards.
 // Inconsistent files give tidemill.ErrCorrupt, and a spec that this build cannot run gives tidemill.ErrInvalid.
-func Load(f *snapshot.VersionFiles) (*Model, error) { return LoadIn(f, nil) }
+func Load(f *snapshot.VersionFiles) (*Model, error) { return LoadIsolated(f, nil) }
 
-// LoadIn builds a Model from a version's files, and runs engines that could crash the process through isolator. The
+// LoadIsolated builds a Model from a version's files, and runs engines that could crash the process through isolator. The
 // caller must close the Model. With a nil isolator it is the same as Load.
-func LoadIn(f *snapshot.VersionFiles, isolator engine.Isolator) (*Model, error) {
+func LoadIsolated(f *snapshot.VersionFiles, isolator engine.IsolatedCompiler) (*Model, error) {
 	return LoadOver(f, nil, isolator)
 }
 
-// Bears reports whether another version can be loaded on top of m with LoadOver. That is impossible if m's tables are
+// CanBeBase reports whether another version can be loaded on top of m with LoadOver. That is impossible if m's tables are
 // in another process.
-func (m *Model) Bears() bool { return len(m.tables) == len(m.compiled.Engine.Tables()) }
+func (m *Model) CanBeBase() bool { return len(m.tables) == len(m.compiled.Engine.Tables()) }
 
-// LoadOver builds a Model from files whose tables hold only the rows that differ from base. It uses isolator as LoadIn
+// LoadOver builds a Model from files whose tables hold only the rows that differ from base. It uses isolator as LoadIsolated
 // does. The new Model shares the memory of base, unless the differences have grown large. base may be closed before the
 // new Model.
-func LoadOver(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (*Model, error) {
+func LoadOver(f *snapshot.VersionFiles, base *Model, isolator engine.IsolatedCompiler) (*Model, error) {
 	m, err := load(f, base, isolator)
 	if err != nil {
 		if m != nil {
@@ -83,21 +83,21 @@ const (
 )
 
 // canLayer reports whether the rows in more can be stacked on every table without merging them into the lowest layer.
-func (m *Model) canLayer(more []snapshot.Frozen) bool {
+func (m *Model) canLayer(more []snapshot.VersionTable) bool {
 	for i, t := range m.tables[:min(len(m.tables), len(more))] {
 		rows, layers := len(more[i].IDs), t.rows.Layers()
 		for _, l := range layers[1:] {
-			rows += len(l.Top().IDs)
+			rows += len(l.TopLayerRows().IDs)
 		}
-		if rows > max(len(layers[0].Top().IDs)/flattenRatio, smallLayerRows) {
+		if rows > max(len(layers[0].TopLayerRows().IDs)/flattenRatio, smallLayerRows) {
 			return false
 		}
 	}
 	return true
 }
 
-// borrow keeps the memory of other versions from being reused until m is closed.
-func (m *Model) borrow(memory ...*snapshot.Beside) {
+// retainSharedMemory keeps the memory of other versions from being reused until m is closed.
+func (m *Model) retainSharedMemory(memory ...*snapshot.BackgroundLoad) {
 	for _, b := range memory {
 		b.Share()
 	}
@@ -105,7 +105,7 @@ func (m *Model) borrow(memory ...*snapshot.Beside) {
 }
 
 // load implements LoadOver. On an error it still returns the Model if the caller has to close it.
-func load(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (*Model, error) {
+func load(f *snapshot.VersionFiles, base *Model, isolator engine.IsolatedCompiler) (*Model, error) {
 	schema, err := model.DecodeSchema(f.SchemaIPC)
 	if err != nil {
 		return nil, err
@@ -115,18 +115,18 @@ func load(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (*Mod
 	for _, f := range schema.Fields() {
 		m.stream[f.Name] = true
 	}
-	names := colname.Of(schema)
+	names := colname.FromSchema(schema)
 	for _, c := range windowed.Columns(&spec) {
 		names = append(names, c.Name)
 	}
 	m.names = colname.NewSet(names...)
-	if m.compiled, err = model.CompileFor(&spec, schema, engine.Options{Graph: f.Graph, Isolator: isolator}); err != nil {
+	if m.compiled, err = model.CompileWithOptions(&spec, schema, engine.Options{Graph: f.Graph, Isolator: isolator}); err != nil {
 		return nil, err
 	}
 	if base != nil && base.version.SpecHash != f.Version.SpecHash {
 		return m, fmt.Errorf("%w: it is based on version %d, which has a different spec", tidemill.ErrCorrupt, base.version.Number)
 	}
-	if err := m.fill(f); err != nil {
+	if err := m.loadState(f); err != nil {
 		return m, err
 	}
 	return m, m.fillTables(f, base)
@@ -145,7 +145,7 @@ func (m *Model) fillTables(f *snapshot.VersionFiles, base *Model) error {
 	m.rootCut = f.Version.Cut
 	over := base != nil && base.canLayer(f.Tables)
 	if over {
-		m.borrow(append(slices.Clone(base.borrowed), base.allocator)[0])
+		m.retainSharedMemory(append(slices.Clone(base.borrowed), base.allocator)[0])
 	}
 	for i := range f.Tables {
 		var below *sparse.Table
@@ -161,7 +161,7 @@ func (m *Model) fillTables(f *snapshot.VersionFiles, base *Model) error {
 			merge--
 		}
 		if merge > 1 {
-			if t.rows, err = t.rows.Collapse(merge, f.Beside); err != nil {
+			if t.rows, err = t.rows.MergeTopLayers(merge, f.Beside); err != nil {
 				return err
 			}
 		}
@@ -176,16 +176,16 @@ func (m *Model) fillTables(f *snapshot.VersionFiles, base *Model) error {
 	return nil
 }
 
-// fill gives a compiled model the state in f, except for the rows of its tables.
-func (m *Model) fill(f *snapshot.VersionFiles) (err error) {
+// loadState gives a compiled model the state in f, except for the rows of its tables.
+func (m *Model) loadState(f *snapshot.VersionFiles) (err error) {
 	m.version, m.probes, m.allocator = f.Version, f.Probes, f.Beside
 	plan := m.compiled.Plan
-	if _, ok := m.compiled.Engine.(engine.Learner); ok {
+	if _, ok := m.compiled.Engine.(engine.StatefulModel); ok {
 		m.learned = f.Transforms
-		if err := m.compiled.Engine.NewStepper().(engine.Deriver).Use(f.Transforms); err != nil {
+		if err := m.compiled.Engine.NewStepper().(engine.StatefulStepper).Use(f.Transforms); err != nil {
 			return fmt.Errorf("learned state: %w", err)
 		}
-	} else if len(f.Transforms) > 0 || plan.Learns() {
+	} else if len(f.Transforms) > 0 || plan.HasLearnedState() {
 		if m.state, err = plan.LoadState(f.Transforms); err != nil {
 			return fmt.Errorf("transforms: %w", err)
 		}
@@ -209,7 +209,7 @@ func (m *Model) fill(f *snapshot.VersionFiles) (err error) {
 		m.dense = append(m.dense, t.Values)
 		m.bytes += int64(4 * len(t.Values))
 	}
-	if s, ok := want.(*engine.Starting); ok {
+	if s, ok := want.(*engine.BaselineStartModel); ok {
 		var in engine.Inputs
 		plan.Start(&in, m.state)
 		m.dense = s.Add(m.dense, &in.Start)
@@ -246,8 +246,8 @@ func (m *Model) Schema() *arrow.Schema { return m.compiled.Schema }
 // Columns returns the columns that a prediction needs.
 func (m *Model) Columns() []feature.Column { return m.compiled.Plan.Columns() }
 
-// Memory returns the plan of the model's windowed aggregates, or nil if it has none.
-func (m *Model) Memory() *windowed.Plan { return m.compiled.Memory }
+// WindowPlan returns the plan of the model's windowed aggregates, or nil if it has none.
+func (m *Model) WindowPlan() *windowed.Plan { return m.compiled.Memory }
 
 // Features returns the plan that turns complete rows into the engine's inputs.
 func (m *Model) Features() *feature.Plan { return m.compiled.Plan }
@@ -255,8 +255,8 @@ func (m *Model) Features() *feature.Plan { return m.compiled.Plan }
 // InStream reports whether the model's training topic has the named column, whether or not the model uses it.
 func (m *Model) InStream(column string) bool { return m.stream[column] }
 
-// Names returns the names of the training topic's columns and of the job's computed columns.
-func (m *Model) Names() colname.Set { return m.names }
+// ColumnNames returns the names of the training topic's columns and of the job's computed columns.
+func (m *Model) ColumnNames() colname.Set { return m.names }
 
 // Outputs returns the number of predictions per row: 1, or the number of classes.
 func (m *Model) Outputs() int { return m.compiled.Engine.Outputs() }
@@ -284,8 +284,8 @@ func (m *Model) Tables() []*sparse.Table {
 	return all
 }
 
-// Finite returns an error that names a value of the model that is not finite, or nil.
-func (m *Model) Finite() error {
+// CheckFinite returns an error that names a value of the model that is not finite, or nil.
+func (m *Model) CheckFinite() error {
 	for _, t := range m.tables {
 		if id, found := t.rows.NonFinite(m.allocator); found {
 			return fmt.Errorf("table %s: the weights of id %d are not finite", t.spec.Name, id)
@@ -336,10 +336,10 @@ func (m *Model) Warm() error {
 	return nil
 }
 
-// Parity predicts the probe rows and compares the results with the stored predictions. It returns the number of rows
+// CheckProbeRows predicts the probe rows and compares the results with the stored predictions. It returns the number of rows
 // compared and the largest difference relative to max(1, |expected|), which is NaN if a prediction is not finite.
 // Without probe rows it compares nothing.
-func (m *Model) Parity() (rows int, diff float64, err error) {
+func (m *Model) CheckProbeRows() (rows int, diff float64, err error) {
 	batch, err := DecodeRows(m.probes.Rows)
 	if err != nil || batch == nil {
 		return 0, 0, err
@@ -352,24 +352,24 @@ func (m *Model) Parity() (rows int, diff float64, err error) {
 	if len(got) != len(m.probes.Expected) {
 		return 0, 0, fmt.Errorf("%w: %d probe predictions for %d expected ones", tidemill.ErrCorrupt, len(got), len(m.probes.Expected))
 	}
-	return int(batch.NumRows()), Distance(got, m.probes.Expected), nil
+	return int(batch.NumRows()), MaxRelativeDiff(got, m.probes.Expected), nil
 }
 
 // Probe returns the version's probe rows, or nil if it has none. The caller releases them.
 func (m *Model) Probe() (arrow.RecordBatch, error) { return DecodeRows(m.probes.Rows) }
 
-// Tolerance returns the largest acceptable Distance between predictions computed with different instruction sets. It is
+// ProbeTolerance returns the largest acceptable MaxRelativeDiff between predictions computed with different instruction sets. It is
 // larger for bfloat16, where a difference in the last bit of a factor can change its rounding by 1/256.
-func Tolerance(s *tidemill.Spec) float64 {
+func ProbeTolerance(s *tidemill.Spec) float64 {
 	if s.Architecture.Precision == tidemill.BFloat16 {
 		return 1e-3
 	}
 	return 1e-5
 }
 
-// Distance returns the largest difference between two equally long lists of predictions, relative to max(1, |want|). It
+// MaxRelativeDiff returns the largest difference between two equally long lists of predictions, relative to max(1, |want|). It
 // returns NaN if a prediction is not finite.
-func Distance(got, want []float32) (most float64) {
+func MaxRelativeDiff(got, want []float32) (most float64) {
 	for i, want := range want {
 		d := math.Abs(float64(got[i])-float64(want)) / max(1, math.Abs(float64(want)))
 		if math.IsNaN(d) || math.IsInf(d, 0) {

@@ -63,8 +63,8 @@ func ParseQuantiles(text string) ([]string, error) {
 	return QuantileOutputs(levels)
 }
 
-// levelOf returns the level of a quantile's output, and whether name is one.
-func levelOf(name string) (float64, bool) {
+// quantileLevel returns the level of a quantile's output, and whether name is one.
+func quantileLevel(name string) (float64, bool) {
 	text, ok := strings.CutPrefix(name, quantilePrefix)
 	level, err := strconv.ParseFloat(text, 64)
 	return level, ok && err == nil && level > 0 && level < 1
@@ -77,7 +77,7 @@ func IsOutput(name string) bool {
 
 // IsQuantile reports whether name is that of a quantile's output.
 func IsQuantile(name string) bool {
-	_, is := levelOf(name)
+	_, is := quantileLevel(name)
 	return is
 }
 
@@ -105,7 +105,7 @@ func OutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
 // include the label's offset, and are NaN if the model has none yet.
 func (s *Scorer) Quantiles(predictions []float32, levels []float64) []float64 {
 	out := slices.Repeat([]float64{math.NaN()}, len(predictions)*len(levels))
-	if q, ok := s.step.(engine.Quantiler); ok {
+	if q, ok := s.step.(engine.QuantileStepper); ok {
 		q.Quantiles(out, predictions, levels)
 	}
 	for i := range out {
@@ -138,7 +138,7 @@ func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictio
 		b.AppendNulls(n)
 		return b.NewArray(), nil
 	}
-	level, _ := levelOf(name)
+	level, _ := quantileLevel(name)
 	for _, x := range s.Quantiles(predictions, []float64{level}) {
 		if math.IsNaN(x) {
 			b.AppendNull()

@@ -25,7 +25,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	goleak.VerifyTestMain(m)
 }
 
@@ -43,7 +43,7 @@ func load(t testing.TB, f *snapshot.VersionFiles) *predict.Model {
 func reference(t testing.TB, f *snapshot.VersionFiles, rows arrow.RecordBatch, profile string) (predictions, losses, trained []float32) {
 	t.Helper()
 	spec := f.Spec
-	m, err := model.CompileFor(&spec, predicttest.Schema(), engine.Options{Profile: profile})
+	m, err := model.CompileWithOptions(&spec, predicttest.Schema(), engine.Options{Profile: profile})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func reference(t testing.TB, f *snapshot.VersionFiles, rows arrow.RecordBatch, p
 	if err := m.Plan.Sparse(w, &in, rows, nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.Plan.Numeric(w, &in, rows, nil); err != nil {
+	if err := m.Plan.FillDense(w, &in, rows, nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.Plan.Labels(&in, rows); err != nil {
@@ -91,7 +91,7 @@ func TestSameAsTraining(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			spec := predicttest.Spec("m")
 			spec.Architecture = tidemill.Architecture{Kind: kind, Dim: 4, Hidden: []int{8}}
-			f := predicttest.Make(t, spec, 3)
+			f := predicttest.RandomVersion(t, spec, 3)
 			rows := predicttest.Rows(300, 11) // these rows include ids for which the version has no parameter row
 			defer rows.Release()
 			wantP, wantL, trained := reference(t, f, rows, "")
@@ -116,14 +116,14 @@ func TestSameAsTraining(t *testing.T) {
 	}
 }
 
-// Predictions computed with different instruction sets agree within Tolerance.
+// Predictions computed with different instruction sets agree within ProbeTolerance.
 func TestLevelsAgree(t *testing.T) {
 	rows := predicttest.Rows(20_000, 11)
 	defer rows.Release()
 	for _, precision := range []string{tidemill.Float32, tidemill.BFloat16} {
 		spec := predicttest.Spec("m")
 		spec.Architecture = tidemill.Architecture{Kind: tidemill.DLRM, Dim: 16, Precision: precision}
-		f := predicttest.Make(t, spec, 3)
+		f := predicttest.RandomVersion(t, spec, 3)
 		for _, tensor := range f.Tensors { // scale the weights down to a realistic size
 			kernel.Generic.Scale(tensor.Values, 0.2)
 		}
@@ -133,7 +133,7 @@ func TestLevelsAgree(t *testing.T) {
 		}
 		for _, profile := range native.Profiles() {
 			got, _, _ := reference(t, f, rows, profile)
-			if d := predict.Distance(got, want); !(d <= predict.Tolerance(&spec)) {
+			if d := predict.MaxRelativeDiff(got, want); !(d <= predict.ProbeTolerance(&spec)) {
 				t.Errorf("%s, %s: answers differ by %v", precision, profile, d)
 			}
 		}
@@ -146,35 +146,35 @@ func TestParityAndFinite(t *testing.T) {
 	if err := m.Warm(); err != nil {
 		t.Fatal(err)
 	}
-	if rows, diff, err := m.Parity(); rows != 16 || diff != 0 || err != nil {
+	if rows, diff, err := m.CheckProbeRows(); rows != 16 || diff != 0 || err != nil {
 		t.Fatalf("Parity: %d rows, difference %g, %v", rows, diff, err)
 	}
-	if err := m.Finite(); err != nil {
+	if err := m.CheckFinite(); err != nil {
 		t.Fatal(err)
 	}
 	f.Probes.Expected[3] -= 0.25
-	if _, diff, err := load(t, f).Parity(); math.Abs(diff-0.25) > 1e-6 || err != nil {
+	if _, diff, err := load(t, f).CheckProbeRows(); math.Abs(diff-0.25) > 1e-6 || err != nil {
 		t.Fatalf("difference %g, %v; want 0.25", diff, err)
 	}
 	f.Probes.Expected = f.Probes.Expected[:5]
-	if _, _, err := load(t, f).Parity(); !errors.Is(err, tidemill.ErrCorrupt) {
+	if _, _, err := load(t, f).CheckProbeRows(); !errors.Is(err, tidemill.ErrCorrupt) {
 		t.Fatalf("%v, want ErrCorrupt", err)
 	}
 	f.Probes = snapshot.Probes{}
-	if rows, _, err := load(t, f).Parity(); rows != 0 || err != nil {
+	if rows, _, err := load(t, f).CheckProbeRows(); rows != 0 || err != nil {
 		t.Fatal("no probes:", rows, err)
 	}
 	f.Tables[0].Weights[2] = float32(math.NaN())
-	if err := load(t, f).Finite(); err == nil {
+	if err := load(t, f).CheckFinite(); err == nil {
 		t.Fatal("a NaN weight is finite")
 	}
 	f = predicttest.Files(t, "m", 1)
 	f.Tensors[0].Values[0] = float32(math.NaN())
 	m = load(t, f)
-	if err := m.Finite(); err == nil {
+	if err := m.CheckFinite(); err == nil {
 		t.Fatal("a NaN tensor is finite")
 	}
-	if _, diff, err := m.Parity(); !math.IsNaN(diff) || err != nil {
+	if _, diff, err := m.CheckProbeRows(); !math.IsNaN(diff) || err != nil {
 		t.Fatal("parity of a model that is not finite:", diff, err)
 	}
 }
@@ -234,7 +234,7 @@ func TestRowsThatCannotBeUsed(t *testing.T) {
 func TestConstant(t *testing.T) {
 	rows := predicttest.Rows(100, 9)
 	defer rows.Release()
-	labels, weights, err := load(t, predicttest.Files(t, "m", 1)).NewScorer().Truth(rows)
+	labels, weights, err := load(t, predicttest.Files(t, "m", 1)).NewScorer().LabelsAndWeights(rows)
 	if err != nil || len(weights) != 0 {
 		t.Fatal(weights, err)
 	}
@@ -273,7 +273,7 @@ func TestFallbackOfFullShards(t *testing.T) {
 	spec := predicttest.Spec("m")
 	const shards, most = 4, 5 // each shard holds at most 5 rows
 	spec.Shards, spec.Train.MaxRows = shards, shards*most
-	f := predicttest.Make(t, spec, 1)
+	f := predicttest.RandomVersion(t, spec, 1)
 	table := &f.Tables[0]
 	table.MaxRows = shards * most
 	for s, n := range count(table.IDs, shards) {
@@ -409,7 +409,7 @@ func BenchmarkPredict(b *testing.B) {
 func TestParts(t *testing.T) {
 	spec := predicttest.Spec("m")
 	spec.Architecture = tidemill.Architecture{Kind: tidemill.DeepFM, Dim: 4, Hidden: []int{2048, 2048}}
-	m := load(t, predicttest.Make(t, spec, 1))
+	m := load(t, predicttest.RandomVersion(t, spec, 1))
 	rows := predicttest.Rows(300, 2)
 	defer rows.Release()
 	want, err := m.NewScorer().Predict(nil, rows)
@@ -418,8 +418,8 @@ func TestParts(t *testing.T) {
 	}
 	done := 0
 	got, err := m.NewScorer().PredictParts(nil, rows, func(n int) error { done += n; return nil })
-	if err != nil || len(got) != len(want) || !(predict.Distance(got, want) <= 1e-5) {
-		t.Errorf("%d predictions in parts, %d at once, %v apart: %v", len(got), len(want), predict.Distance(got, want), err)
+	if err != nil || len(got) != len(want) || !(predict.MaxRelativeDiff(got, want) <= 1e-5) {
+		t.Errorf("%d predictions in parts, %d at once, %v apart: %v", len(got), len(want), predict.MaxRelativeDiff(got, want), err)
 	}
 	if done != 256 { // parts have 64 rows, and next is not called after the last one
 		t.Errorf("%d rows were done between parts", done)
@@ -440,7 +440,7 @@ func TestMeansAreNotSmoothedAndIgnoreMissingLabels(t *testing.T) {
 		{tidemill.LabelSpec{Type: tidemill.Regression}, nil, []float64{0}},
 		{tidemill.LabelSpec{Type: tidemill.Multiclass, Classes: []string{"a", "b", "c"}}, []float64{2, 0, math.NaN(), 2, 2}, []float64{0.25, 0, 0.75}},
 	} {
-		if got := predict.ConstantOf(&c.label, c.labels).Means(); !slices.Equal(got, c.want) {
+		if got := predict.NewConstantBaseline(&c.label, c.labels).Means(); !slices.Equal(got, c.want) {
 			t.Errorf("the labels %v have the means %v, want %v", c.labels, got, c.want)
 		}
 	}

@@ -19,9 +19,9 @@ type Scorer struct {
 	scratch engine.Scratch
 	params  engine.Params
 	step    engine.Stepper
-	// deriver is the stepper as an engine.Deriver, if the engine derives its ids from learned state. Otherwise it is
+	// deriver is the stepper as an engine.StatefulStepper, if the engine derives its ids from learned state. Otherwise it is
 	// nil.
-	deriver engine.Deriver
+	deriver engine.StatefulStepper
 	derived *engine.Inputs // inputs passed to the stepper: the deriver's output if there is a deriver, otherwise the transformed rows
 	live    Parameters     // source of parameters in place of the model's tables; nil for a stored version
 }
@@ -32,7 +32,7 @@ func (m *Model) NewScorer() *Scorer {
 		m: m, work: m.compiled.Plan.NewWorkspace(), step: m.compiled.Engine.NewStepper(),
 		params: engine.Params{Rows: make([][]float32, len(m.tables)), Dense: m.dense},
 	}
-	if s.deriver, _ = s.step.(engine.Deriver); s.deriver != nil {
+	if s.deriver, _ = s.step.(engine.StatefulStepper); s.deriver != nil {
 		if err := s.deriver.Use(m.learned); err != nil {
 			panic("predict: cannot reread learned state that Load accepted: " + err.Error())
 		}
@@ -117,9 +117,9 @@ func (s *Scorer) Evaluate(rows arrow.RecordBatch) (predictions, losses []float32
 	return r.Predictions, r.Losses, nil
 }
 
-// Truth returns the labels and the weights of rows, which are the same for all versions of a job. weights is empty if
+// LabelsAndWeights returns the labels and the weights of rows, which are the same for all versions of a job. weights is empty if
 // all weights are 1.
-func (s *Scorer) Truth(rows arrow.RecordBatch) (labels, weights []float32, err error) {
+func (s *Scorer) LabelsAndWeights(rows arrow.RecordBatch) (labels, weights []float32, err error) {
 	if err := s.m.compiled.Plan.Labels(&s.in, rows); err != nil {
 		return nil, nil, err
 	}
@@ -132,7 +132,7 @@ func (s *Scorer) inputs(rows arrow.RecordBatch) error {
 	if err := plan.Sparse(s.work, &s.in, rows, s.m.state); err != nil {
 		return err
 	}
-	if err := plan.Numeric(s.work, &s.in, rows, s.m.state); err != nil {
+	if err := plan.FillDense(s.work, &s.in, rows, s.m.state); err != nil {
 		return err
 	}
 	s.in.Start.Added = true

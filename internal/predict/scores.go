@@ -9,10 +9,10 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// Scores appends the raw score behind each prediction of rows. Contributions add up on this scale. The score is the
+// AppendRawScores appends the raw score behind each prediction of rows. Contributions add up on this scale. The score is the
 // log-odds for a binary model, each class's log-probability minus the mean over classes for a multiclass model, and the
 // predicted number for regression. The rows must be valid for Predict.
-func (s *Scorer) Scores(dst []float64, rows arrow.RecordBatch) ([]float64, error) {
+func (s *Scorer) AppendRawScores(dst []float64, rows arrow.RecordBatch) ([]float64, error) {
 	if err := s.inputs(rows); err != nil {
 		return dst, err
 	}
@@ -43,9 +43,9 @@ func (s *Scorer) Scores(dst []float64, rows arrow.RecordBatch) ([]float64, error
 // smallest is the lower bound to which probabilities are clamped before taking their logarithm.
 const smallest = 1e-30
 
-// Score converts one row's predictions to the scale of Scores, as precisely as float32 values allow. number is true for
+// ToRawScores converts one row's predictions to the scale of Scores, as precisely as float32 values allow. number is true for
 // regression.
-func Score(values []float32, number bool) []float64 {
+func ToRawScores(values []float32, number bool) []float64 {
 	return appendScores(nil, values, len(values), number)
 }
 

@@ -18,19 +18,19 @@ type table struct {
 	seed  uint64
 	name  uint64 // the hash of the table's name
 	full  []bool // whether each shard has reached the table's row limit; nil if there is no limit
-	fades bool   // whether the table has the rule engine.Fading, and thus no fallback rows
+	fades bool   // whether the table has the rule engine.DecayingCountRule, and thus no fallback rows
 }
 
 // newTable builds a table from f, layered on top of below, which may be nil.
-func newTable(f *snapshot.Frozen, below *sparse.Table, s *tidemill.Spec, mem sparse.Memory) (*table, error) {
+func newTable(f *snapshot.VersionTable, below *sparse.Table, s *tidemill.Spec, mem sparse.Allocator) (*table, error) {
 	t := &table{rows: f.Stack, spec: f.TableSpec, seed: s.Seed, name: tidemill.Hash(f.Name), fades: !s.HasLabel()}
 	if t.rows != nil {
 		return t, nil
 	}
 	var err error
 	if t.rows, err = below.Push(f.Rows(), mem); errors.Is(err, sparse.ErrOrder) {
-		var sorted snapshot.Frozen
-		if sorted, err = f.Ascending(); err == nil {
+		var sorted snapshot.VersionTable
+		if sorted, err = f.SortedByID(); err == nil {
 			t.rows, err = below.Push(sorted.Rows(), mem)
 		}
 	}
@@ -42,7 +42,7 @@ func newTable(f *snapshot.Frozen, below *sparse.Table, s *tidemill.Spec, mem spa
 
 // markFull finds the shards that have reached the table's row limit. held is the number of rows in each shard, or nil
 // to count them.
-func (t *table) markFull(shards int, held []int64, mem sparse.Memory) {
+func (t *table) markFull(shards int, held []int64, mem sparse.Allocator) {
 	if t.spec.MaxRows == 0 {
 		return
 	}

@@ -32,11 +32,11 @@ func (s Sample) Label(name string) string {
 
 // Scrape reads the metrics at a URL.
 func Scrape(ctx context.Context, url string) (Metrics, error) {
-	return ScrapeBy(ctx, http.DefaultClient, url)
+	return ScrapeWithClient(ctx, http.DefaultClient, url)
 }
 
-// ScrapeBy is like Scrape, but uses the given client, such as one with a TLS certificate.
-func ScrapeBy(ctx context.Context, client *http.Client, url string) (Metrics, error) {
+// ScrapeWithClient is like Scrape, but uses the given client, such as one with a TLS certificate.
+func ScrapeWithClient(ctx context.Context, client *http.Client, url string) (Metrics, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, err

@@ -21,7 +21,7 @@ type Process struct {
 	name string
 	cmd  *exec.Cmd
 	out  *firstLine
-	logs *tail
+	logs *tailBuffer
 	done chan struct{}
 	err  error // exit error; valid once done is closed
 }
@@ -36,7 +36,7 @@ func Start(name string, logs io.Writer, path string, args ...string) (*Process, 
 func StartIn(dir, name string, logs io.Writer, path string, args ...string) (*Process, error) {
 	p := &Process{
 		name: name, cmd: Command(path, args...), done: make(chan struct{}),
-		out: &firstLine{done: make(chan struct{})}, logs: &tail{limit: 1 << 18, copyTo: logs},
+		out: &firstLine{done: make(chan struct{})}, logs: &tailBuffer{limit: 1 << 18, copyTo: logs},
 	}
 	p.cmd.Dir = dir
 	p.cmd.Stdout, p.cmd.Stderr = p.out, p.logs
@@ -155,16 +155,16 @@ func (w *firstLine) line() []byte {
 	return w.buf
 }
 
-// tail is a writer that keeps the most recent bytes, up to twice its limit, and copies everything to an optional second
+// tailBuffer is a writer that keeps the most recent bytes, up to twice its limit, and copies everything to an optional second
 // writer.
-type tail struct {
+type tailBuffer struct {
 	limit  int
 	copyTo io.Writer
 	mu     sync.Mutex
 	buf    []byte
 }
 
-func (w *tail) Write(b []byte) (int, error) {
+func (w *tailBuffer) Write(b []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.copyTo != nil {
@@ -178,7 +178,7 @@ func (w *tail) Write(b []byte) (int, error) {
 }
 
 // lines returns the last n lines.
-func (w *tail) lines(n int) string {
+func (w *tailBuffer) lines(n int) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	all := strings.Split(strings.TrimRight(string(w.buf), "\n"), "\n")

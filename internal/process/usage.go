@@ -15,8 +15,8 @@ type Usage struct {
 	PeakBytes  int64   // peak resident memory; 0 if it is unknown
 }
 
-// Measure is like Run, and also returns the resources that the command has used.
-func Measure(ctx context.Context, path string, args ...string) ([]byte, Usage, error) {
+// RunAndMeasure is like Run, and also returns the resources that the command has used.
+func RunAndMeasure(ctx context.Context, path string, args ...string) ([]byte, Usage, error) {
 	// On Linux a child's peak memory is at least its parent's, so that is reset first.
 	debug.FreeOSMemory()
 	ResetPeak(os.Getpid())

@@ -84,7 +84,7 @@ type Result struct {
 }
 
 func (c *Config) validate() error {
-	if err := c.prepare(); err != nil {
+	if err := c.checkAndSetDefaults(); err != nil {
 		return err
 	}
 	switch {
@@ -102,8 +102,8 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// prepare validates the topic and the limits, and fills in their defaults.
-func (c *Config) prepare() error {
+// checkAndSetDefaults validates the topic and the limits, and fills in their defaults.
+func (c *Config) checkAndSetDefaults() error {
 	if err := source.CheckNameWithin("topic", c.Topic, source.MaxKafkaNameLength); err != nil {
 		return err
 	}

@@ -24,7 +24,7 @@ const (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	if dir := os.Getenv(childDir); dir != "" {
 		if err := child(dir, os.Getenv(childFile)); err != nil {
 			fmt.Fprintln(os.Stderr, err)

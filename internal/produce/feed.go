@@ -36,7 +36,7 @@ func NewFeed(stream source.Stream, cfg Config, id, former string) (*Feed, error)
 			return nil, tidemill.Invalid("the ID is too long or spans lines", "use up to 512 bytes in one line")
 		}
 	}
-	if err := cfg.prepare(); err != nil {
+	if err := cfg.checkAndSetDefaults(); err != nil {
 		return nil, err
 	}
 	r := &runner{cfg: cfg, stream: stream, res: &Result{Topic: cfg.Topic}, in: &input{name: "the input"}, events: id == ""}
@@ -64,21 +64,21 @@ func (f *Feed) Begin(ctx context.Context, schema *arrow.Schema) error {
 			return err
 		}
 	}
-	if err := r.prepare(ctx, schema); err != nil || f.begun {
+	if err := r.ensureTopic(ctx, schema); err != nil || f.begun {
 		return err
 	}
 	if f.id == "" {
-		r.from = make([]mark, r.info.Partitions)
+		r.from = make([]progressMark, r.info.Partitions)
 		f.first = rand.Int64N(int64(r.info.Partitions))
-	} else if err := f.find(ctx); err != nil {
+	} else if err := f.findResumePoint(ctx); err != nil {
 		return err
 	}
 	r.at, f.begun = slices.Clone(r.from), true
 	return nil
 }
 
-// find determines how much of the input the topic already holds.
-func (f *Feed) find(ctx context.Context) error {
+// findResumePoint determines how much of the input the topic already holds.
+func (f *Feed) findResumePoint(ctx context.Context) error {
 	r := f.r
 	if f.former != "" {
 		if begun, err := r.resume(ctx, f.former); begun || err != nil {
@@ -113,5 +113,5 @@ func (f *Feed) Put(ctx context.Context, rec arrow.RecordBatch) error {
 	}
 	c := file.Chunk{First: f.first, Rows: rec}
 	f.first += rec.NumRows()
-	return r.put(ctx, deal, c)
+	return r.appendMissingRows(ctx, deal, c)
 }

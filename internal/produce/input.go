@@ -58,7 +58,7 @@ func open(cfg *Config, i int) (*input, error) {
 		return nil, fmt.Errorf("open %s: %w", name, err)
 	}
 	in.close = f.Close
-	if err := in.identify(cfg, i, f); err != nil {
+	if err := in.setKeyPrefixAndSize(cfg, i, f); err != nil {
 		f.Close()
 		return nil, err
 	}
@@ -66,26 +66,26 @@ func open(cfg *Config, i int) (*input, error) {
 	case file.Parquet:
 		in.r = f // Parquet is read by seeking, so bytes read would not measure progress
 	default:
-		c := &counter{File: f}
+		c := &countingReader{File: f}
 		in.r, in.read = c, &c.n
 	}
 	return in, nil
 }
 
-// counter counts the bytes read sequentially from a file. It still supports seeking, which formats with a footer need.
-type counter struct {
+// countingReader counts the bytes read sequentially from a file. It still supports seeking, which formats with a footer need.
+type countingReader struct {
 	*os.File
 	n int64
 }
 
-func (c *counter) Read(p []byte) (int, error) {
+func (c *countingReader) Read(p []byte) (int, error) {
 	n, err := c.File.Read(p)
 	c.n += int64(n)
 	return n, err
 }
 
-// identify sets the input's key prefix and size, and leaves f positioned at its beginning.
-func (in *input) identify(cfg *Config, i int, f *os.File) error {
+// setKeyPrefixAndSize sets the input's key prefix and size, and leaves f positioned at its beginning.
+func (in *input) setKeyPrefixAndSize(cfg *Config, i int, f *os.File) error {
 	fi, err := f.Stat()
 	if err != nil {
 		return fmt.Errorf("open %s: %w", in.name, err)

@@ -11,15 +11,15 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A dealer assigns rows to partitions.
-type dealer struct {
+// A partitioner assigns rows to partitions.
+type partitioner struct {
 	n     int   // number of partitions
 	key   int   // index of the key column, or -1 if there is none
 	shift int64 // partition of input row 0 if there is no key column
 }
 
-func newDealer(schema *arrow.Schema, partitions int, keyColumn string) (dealer, error) {
-	d := dealer{n: partitions, key: -1}
+func newDealer(schema *arrow.Schema, partitions int, keyColumn string) (partitioner, error) {
+	d := partitioner{n: partitions, key: -1}
 	if keyColumn == "" {
 		return d, nil
 	}
@@ -46,26 +46,26 @@ func newDealer(schema *arrow.Schema, partitions int, keyColumn string) (dealer, 
 	return d, nil
 }
 
-// A Dealer assigns rows to the same partitions as Run does with Config.KeyColumn. It is for callers that append rows
+// A Partitioner assigns rows to the same partitions as Run does with Config.KeyColumn. It is for callers that append rows
 // themselves.
-type Dealer struct{ d dealer }
+type Partitioner struct{ d partitioner }
 
-// NewDealer returns a Dealer that partitions by a column of schema. It fails if the column is missing or has an
+// NewDealer returns a Partitioner that partitions by a column of schema. It fails if the column is missing or has an
 // unsupported type.
-func NewDealer(schema *arrow.Schema, partitions int, keyColumn string) (Dealer, error) {
+func NewDealer(schema *arrow.Schema, partitions int, keyColumn string) (Partitioner, error) {
 	d, err := newDealer(schema, partitions, keyColumn)
-	return Dealer{d}, err
+	return Partitioner{d}, err
 }
 
-// Deal returns the indices of the rows of each partition, in order.
-func (d Dealer) Deal(rec arrow.RecordBatch) [][]int {
-	byPart, _ := d.d.deal(rec, 0, make([]int64, d.d.n))
+// PartitionRows returns the indices of the rows of each partition, in order.
+func (d Partitioner) PartitionRows(rec arrow.RecordBatch) [][]int {
+	byPart, _ := d.d.partitionRows(rec, 0, make([]int64, d.d.n))
 	return byPart
 }
 
-// deal groups the row indexes of rec by partition, in order. first is the input index of the first row of rec. A row
+// partitionRows groups the row indexes of rec by partition, in order. first is the input index of the first row of rec. A row
 // for partition p is skipped if its input index is below from[p].
-func (d dealer) deal(rec arrow.RecordBatch, first int64, from []int64) (byPart [][]int, skipped int64) {
+func (d partitioner) partitionRows(rec arrow.RecordBatch, first int64, from []int64) (byPart [][]int, skipped int64) {
 	byPart = make([][]int, d.n)
 	var hash func(i int) uint64
 	if d.key >= 0 {

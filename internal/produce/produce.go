@@ -33,7 +33,7 @@ func Run(ctx context.Context, stream source.Stream, cfg Config) (Result, error) 
 	r := &runner{cfg: cfg, stream: stream, res: &res, began: time.Now(), knownRows: cfg.There}
 	n := max(1, len(cfg.Files))
 	for i := range n {
-		if err := r.file(ctx, i); err != nil {
+		if err := r.appendInput(ctx, i); err != nil {
 			return res, err
 		}
 	}
@@ -51,18 +51,18 @@ type runner struct {
 	events bool // true if the input has no identity, so that its rows are appended without keys
 
 	in        *input
-	knownRows int64  // number of rows of this and later files that the topic already holds, according to Config.There
-	sums      bool   // true if the append keys contain checksums
-	seen      int64  // number of rows read from the current input
-	from      []mark // for each partition, how much of the input it held when the run began
-	at        []mark // for each partition, how much of the input it is known to hold now, from its last append key
+	knownRows int64          // number of rows of this and later files that the topic already holds, according to Config.There
+	sums      bool           // true if the append keys contain checksums
+	seen      int64          // number of rows read from the current input
+	from      []progressMark // for each partition, how much of the input it held when the run began
+	at        []progressMark // for each partition, how much of the input it is known to hold now, from its last append key
 }
 
 // inferenceWait is how long the first rows of a pipe wait for more rows, which improve type inference.
 const inferenceWait = 300 * time.Millisecond
 
-// file appends the i-th input to the topic.
-func (r *runner) file(ctx context.Context, i int) (err error) {
+// appendInput appends the i-th input to the topic.
+func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 	if r.in, err = open(&r.cfg, i); err != nil {
 		return err
 	}
@@ -76,10 +76,10 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 		opts.Wait = inferenceWait
 	}
 	if r.topic != nil && opts.Schema == nil {
-		opts.Continue(r.info.Schema)
+		opts.AddTopicTypes(r.info.Schema)
 	}
 	if r.cfg.DeadLetter != nil {
-		opts.Bad = r.bad
+		opts.Bad = r.writeDeadLetter
 	}
 	opts.Sums, opts.Empty = true, true
 	opts.Widen, opts.Key = opts.Schema == nil && len(r.cfg.Read.Types) == 0, r.cfg.KeyColumn
@@ -88,12 +88,12 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 		return err
 	}
 	defer rs.Close()
-	for _, d := range slices.Concat(file.Describe(rs).Warnings, r.zoneWarnings(rs)) {
+	for _, d := range slices.Concat(file.DetectionOf(rs).Warnings, r.zoneWarnings(rs)) {
 		if r.cfg.Warn != nil {
 			r.cfg.Warn(r.in.name, d)
 		}
 	}
-	if file.Empty(rs) {
+	if file.HasOnlyHeader(rs) {
 		return nil
 	}
 	r.in.addSettings(&r.cfg, rs)
@@ -104,16 +104,16 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 	// same ID.
 	prepared := r.topic == nil
 	if prepared {
-		if err := r.prepare(ctx, rs.Schema()); err != nil {
+		if err := r.ensureTopic(ctx, rs.Schema()); err != nil {
 			return err
 		}
 	}
-	if err := r.find(ctx, rs, opts); err != nil {
+	if err := r.findResumePoint(ctx, rs, opts); err != nil {
 		return err
 	}
 	r.at, r.seen = slices.Clone(r.from), 0
 	if len(r.from) == 1 && r.from[0].row < r.knownRows {
-		r.from[0], r.at[0].row = mark{row: r.knownRows, number: -1}, r.knownRows
+		r.from[0], r.at[0].row = progressMark{row: r.knownRows, number: -1}, r.knownRows
 	}
 	defer func() { r.knownRows = max(0, r.knownRows-r.seen) }()
 	schema := rs.Schema()
@@ -122,7 +122,7 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 		return err
 	}
 	for {
-		c, err := rs.Next(r.chunk())
+		c, err := rs.Next(r.nextChunkRows())
 		if err == nil && c.Rows.Schema() != schema && !rows.Same(c.Rows.Schema(), schema) {
 			schema, prepared = c.Rows.Schema(), false
 			if deal, err = newDealer(schema, len(r.from), r.cfg.KeyColumn); err != nil {
@@ -133,7 +133,7 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 		if err == io.EOF {
 			r.progress(rs)
 			if err = r.checkLength(); err == nil && !prepared {
-				err = r.prepare(ctx, schema)
+				err = r.ensureTopic(ctx, schema)
 			}
 			return err
 		}
@@ -143,11 +143,11 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 		if err = r.checkSums(c); err == nil {
 			err = r.sameKey(deal, c)
 		}
-		if err == nil && !prepared && slices.ContainsFunc(r.from, func(m mark) bool { return m.row < r.seen }) {
-			prepared, err = true, r.prepare(ctx, schema)
+		if err == nil && !prepared && slices.ContainsFunc(r.from, func(m progressMark) bool { return m.row < r.seen }) {
+			prepared, err = true, r.ensureTopic(ctx, schema)
 		}
 		if err == nil {
-			err = file.Within(r.in.name, c, rows.MaxAppend, func(c file.Chunk) error { return r.put(ctx, deal, c) }, r.large)
+			err = file.SplitAroundOversized(r.in.name, c, rows.MaxAppend, func(c file.Chunk) error { return r.appendMissingRows(ctx, deal, c) }, r.handleOversizedRow)
 		}
 		c.Rows.Release()
 		if err != nil {
@@ -160,7 +160,7 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 // lookUp opens the topic if it exists, and refreshes r.info.
 func (r *runner) lookUp(ctx context.Context) error {
 	if r.topic == nil {
-		t, err := retrying(ctx, r, func(ctx context.Context) (source.Topic, error) { return r.stream.Open(ctx, r.cfg.Topic) })
+		t, err := callWithRetry(ctx, r, func(ctx context.Context) (source.Topic, error) { return r.stream.Open(ctx, r.cfg.Topic) })
 		if errors.Is(err, tidemill.ErrNotFound) {
 			return nil
 		}
@@ -173,7 +173,7 @@ func (r *runner) lookUp(ctx context.Context) error {
 }
 
 func (r *runner) refreshInfo(ctx context.Context) (err error) {
-	if r.info, err = retrying(ctx, r, r.topic.Info); err != nil {
+	if r.info, err = callWithRetry(ctx, r, r.topic.Info); err != nil {
 		return err
 	}
 	if err := source.CheckExisting(r.cfg.Topic, r.info.Partitions, r.cfg.Partitions); err != nil {
@@ -185,10 +185,10 @@ func (r *runner) refreshInfo(ctx context.Context) (err error) {
 	return nil
 }
 
-// prepare creates the topic, or extends its schema so that it can hold rows of schema.
-func (r *runner) prepare(ctx context.Context, schema *arrow.Schema) error {
+// ensureTopic creates the topic, or extends its schema so that it can hold rows of schema.
+func (r *runner) ensureTopic(ctx context.Context, schema *arrow.Schema) error {
 	if r.topic == nil {
-		t, err := retrying(ctx, r, func(ctx context.Context) (source.Topic, error) {
+		t, err := callWithRetry(ctx, r, func(ctx context.Context) (source.Topic, error) {
 			return r.stream.Create(ctx, r.cfg.Topic, r.cfg.Partitions, schema)
 		})
 		if err != nil {
@@ -209,7 +209,7 @@ func (r *runner) prepare(ctx context.Context, schema *arrow.Schema) error {
 			case len(at) == 0:
 				f.Nullable = true
 				fields = append(fields, f)
-			case f.Name != r.cfg.KeyColumn && rows.Widens(fields[at[0]].Type, f.Type):
+			case f.Name != r.cfg.KeyColumn && rows.CanWiden(fields[at[0]].Type, f.Type):
 				if err := r.checkWidening(ctx, f.Name); err != nil {
 					return err
 				}
@@ -217,7 +217,7 @@ func (r *runner) prepare(ctx context.Context, schema *arrow.Schema) error {
 			}
 		}
 		want := arrow.NewSchema(fields, nil)
-		if err := rows.Compatible(want, schema); err != nil {
+		if err := rows.CheckCompatible(want, schema); err != nil {
 			return fmt.Errorf("topic %q, %s: %w", r.cfg.Topic, r.in.name, err)
 		}
 		if len(fields) == r.info.Schema.NumFields() && !wider {
@@ -244,13 +244,13 @@ func (r *runner) resume(ctx context.Context, prefix string) (begun bool, err err
 		if i > 0 {
 			r.in.prefix = fmt.Sprintf("%s:of=%d", prefix, sizes[i])
 		}
-		begun, err := r.begun(ctx, sizes[i])
+		begun, err := r.readProgressMarks(ctx, sizes[i])
 		if begun || err != nil {
 			return begun, err
 		}
 	}
 	// The input is new, so it uses all partitions.
-	r.from = make([]mark, r.info.Partitions)
+	r.from = make([]progressMark, r.info.Partitions)
 	r.in.prefix = prefix
 	if len(sizes) > 1 {
 		r.in.prefix = fmt.Sprintf("%s:of=%d", prefix, r.info.Partitions)
@@ -258,11 +258,11 @@ func (r *runner) resume(ctx context.Context, prefix string) (begun bool, err err
 	return false, nil
 }
 
-// begun reads how much of the input each of the first n partitions holds, and reports whether any of them holds some.
-func (r *runner) begun(ctx context.Context, n int) (begun bool, err error) {
-	r.from = make([]mark, n)
+// readProgressMarks reads how much of the input each of the first n partitions holds, and reports whether any of them holds some.
+func (r *runner) readProgressMarks(ctx context.Context, n int) (begun bool, err error) {
+	r.from = make([]progressMark, n)
 	for p := range r.from {
-		if r.from[p], err = r.last(ctx, p); err != nil {
+		if r.from[p], err = r.lastMark(ctx, p); err != nil {
 			return false, err
 		}
 		begun = begun || r.from[p].row > 0
@@ -270,18 +270,18 @@ func (r *runner) begun(ctx context.Context, n int) (begun bool, err error) {
 	return begun, nil
 }
 
-// last returns the mark of the input's last append key in partition p, or the zero mark if there is none.
-func (r *runner) last(ctx context.Context, p int) (mark, error) {
-	key, err := retrying(ctx, r, func(ctx context.Context) (string, error) { return r.topic.LastKey(ctx, p, r.in.prefix) })
+// lastMark returns the mark of the input's last append key in partition p, or the zero mark if there is none.
+func (r *runner) lastMark(ctx context.Context, p int) (progressMark, error) {
+	key, err := callWithRetry(ctx, r, func(ctx context.Context) (string, error) { return r.topic.LastKey(ctx, p, r.in.prefix) })
 	if err != nil || key == "" {
-		return mark{}, err
+		return progressMark{}, err
 	}
 	_, n, err := source.ParseKey(key)
 	return r.markOf(n), err
 }
 
-// chunk returns the number of rows to read for the next appends.
-func (r *runner) chunk() int {
+// nextChunkRows returns the number of rows to read for the next appends.
+func (r *runner) nextChunkRows() int {
 	n := r.cfg.BatchRows * r.info.Partitions
 	if r.cfg.Rate > 0 {
 		n = min(n, max(1, int(r.cfg.Rate*r.cfg.Flush.Seconds())))
@@ -289,8 +289,8 @@ func (r *runner) chunk() int {
 	return n
 }
 
-// bounded calls f, a request to the stream, with the limits of Config.Timeout and Config.Waiting.
-func bounded[T any](ctx context.Context, timeout time.Duration, waiting func(), f func(context.Context) (T, error)) (T, error) {
+// callWithTimeout calls f, a request to the stream, with the limits of Config.Timeout and Config.Waiting.
+func callWithTimeout[T any](ctx context.Context, timeout time.Duration, waiting func(), f func(context.Context) (T, error)) (T, error) {
 	if waiting != nil {
 		const notice = 3 * time.Second
 		defer time.AfterFunc(notice, waiting).Stop()
@@ -307,11 +307,11 @@ func bounded[T any](ctx context.Context, timeout time.Duration, waiting func(), 
 	return got, err
 }
 
-// retrying calls f, a read request or a topic creation, with the limits of Config.Timeout and Config.Waiting. Such
+// callWithRetry calls f, a read request or a topic creation, with the limits of Config.Timeout and Config.Waiting. Such
 // requests time out sooner than appends, and the stream may only be restarting. So f is retried while the stream is
 // unavailable, until Config.Timeout.
-func retrying[T any](ctx context.Context, r *runner, f func(context.Context) (T, error)) (T, error) {
-	return bounded(ctx, r.cfg.Timeout, r.cfg.Waiting, func(ctx context.Context) (T, error) {
+func callWithRetry[T any](ctx context.Context, r *runner, f func(context.Context) (T, error)) (T, error) {
+	return callWithTimeout(ctx, r.cfg.Timeout, r.cfg.Waiting, func(ctx context.Context) (T, error) {
 		for {
 			got, err := f(ctx)
 			if r.cfg.Timeout == 0 || ctx.Err() != nil || !errors.Is(err, tidemill.ErrUnavailable) {
@@ -338,18 +338,18 @@ func (r *runner) pace(ctx context.Context, n int64) error {
 	}
 }
 
-// large handles a row that is too large for any append. It writes the row to Config.DeadLetter if that is set, and
+// handleOversizedRow handles a row that is too large for any append. It writes the row to Config.DeadLetter if that is set, and
 // otherwise returns the error.
-func (r *runner) large(b file.BadRow) error {
+func (r *runner) handleOversizedRow(b file.BadRow) error {
 	if r.cfg.DeadLetter == nil {
 		return b.Err
 	}
-	return r.bad(b)
+	return r.writeDeadLetter(b)
 }
 
-// bad writes a malformed row to Config.DeadLetter. It skips a row that an earlier run has passed, because that run has
+// writeDeadLetter writes a malformed row to Config.DeadLetter. It skips a row that an earlier run has passed, because that run has
 // already written it.
-func (r *runner) bad(b file.BadRow) error {
+func (r *runner) writeDeadLetter(b file.BadRow) error {
 	r.res.Bad++
 	for _, from := range r.from {
 		if b.Index < from.row {
@@ -382,7 +382,7 @@ func (r *runner) progress(rs file.Rows) {
 	if r.cfg.Stdin == nil {
 		p.File = r.in.name
 	}
-	if share, ok := file.Replayed(rs); ok {
+	if share, ok := file.SpoolProgress(rs); ok {
 		p.Read = int64(share * float64(p.Size))
 	} else if r.in.read != nil {
 		p.Read = *r.in.read
@@ -396,14 +396,14 @@ func (r *runner) zoneWarnings(rs file.Rows) (all []string) {
 	if r.topic == nil {
 		return nil
 	}
-	for _, c := range file.Describe(rs).Columns {
+	for _, c := range file.DetectionOf(rs).Columns {
 		own, _ := rs.Schema().FieldsByName(c.Name)
 		stored, _ := r.info.Schema.FieldsByName(c.Name)
-		if len(c.Samples) == 0 || len(own) == 0 || len(stored) == 0 || own[0].Type.ID() != arrow.TIMESTAMP || zone.Local(own[0]) == zone.Local(stored[0]) {
+		if len(c.Samples) == 0 || len(own) == 0 || len(stored) == 0 || own[0].Type.ID() != arrow.TIMESTAMP || zone.IsLocal(own[0]) == zone.IsLocal(stored[0]) {
 			continue
 		}
 		what := "have an offset from UTC, and those of the topic have none"
-		if zone.Local(own[0]) {
+		if zone.IsLocal(own[0]) {
 			what = "have no offset from UTC, and those of the topic have one"
 		}
 		all = append(all, fmt.Sprintf("the times in column %q %s. They are stored as in UTC, which is wrong for a job with time.zone; write them as the topic's first rows did", c.Name, what))

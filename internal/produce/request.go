@@ -42,7 +42,7 @@ type Request struct {
 // with tidemill.ErrExists.
 func Append(ctx context.Context, stream source.Stream, cfg Config, req Request) (Result, error) {
 	res := Result{Topic: cfg.Topic}
-	if err := cfg.prepare(); err != nil {
+	if err := cfg.checkAndSetDefaults(); err != nil {
 		return res, err
 	}
 	r := &runner{cfg: cfg, stream: stream, res: &res, in: &input{name: "body"}, events: req.Key == "", sums: true}
@@ -55,16 +55,16 @@ func Append(ctx context.Context, stream source.Stream, cfg Config, req Request) 
 		return res, err
 	}
 	isNew := r.topic == nil
-	err := r.request(ctx, &req)
+	err := r.appendRequest(ctx, &req)
 	if err != nil && isNew && r.topic == nil && r.lookUp(ctx) == nil && r.topic != nil {
-		err = r.request(ctx, &req) // retry, because another request has meanwhile created the topic with other columns
+		err = r.appendRequest(ctx, &req) // retry, because another request has meanwhile created the topic with other columns
 	}
 	return res, err
 }
 
-// request decodes, checks and appends the rows of req.
-func (r *runner) request(ctx context.Context, req *Request) error {
-	d := &decoded{req: req}
+// appendRequest decodes, checks and appends the rows of req.
+func (r *runner) appendRequest(ctx context.Context, req *Request) error {
+	d := &decodedRequest{req: req}
 	defer d.release()
 	if err := r.decode(ctx, req, d); err != nil || len(d.chunks) == 0 {
 		return err
@@ -74,7 +74,7 @@ func (r *runner) request(ctx context.Context, req *Request) error {
 	// An existing topic is changed only after the key has been checked.
 	before := r.info.Schema
 	if r.topic == nil {
-		if err := r.prepare(ctx, d.schema); err != nil {
+		if err := r.ensureTopic(ctx, d.schema); err != nil {
 			return err
 		}
 	}
@@ -82,7 +82,7 @@ func (r *runner) request(ctx context.Context, req *Request) error {
 	if err != nil {
 		return err
 	}
-	if err := r.prepare(ctx, d.schema); err != nil {
+	if err := r.ensureTopic(ctx, d.schema); err != nil {
 		return err
 	}
 	r.reportColumns(before, d)
@@ -93,7 +93,7 @@ func (r *runner) request(ctx context.Context, req *Request) error {
 	deal.shift = shift
 	for _, c := range d.chunks {
 		c.Sums = slices.Repeat([]uint64{sum}, int(c.Rows.NumRows()))
-		if err := r.put(ctx, deal, c); err != nil {
+		if err := r.appendMissingRows(ctx, deal, c); err != nil {
 			return err
 		}
 	}
@@ -104,7 +104,7 @@ func (r *runner) request(ctx context.Context, req *Request) error {
 // differs between requests so that short ones do not all go to partition 0.
 func (r *runner) findRequest(ctx context.Context, key string, sum uint64) (shift int64, err error) {
 	if key == "" {
-		r.from, r.at = make([]mark, r.info.Partitions), make([]mark, r.info.Partitions)
+		r.from, r.at = make([]progressMark, r.info.Partitions), make([]progressMark, r.info.Partitions)
 		return rand.Int64N(int64(len(r.from))), nil
 	}
 	hash := xxh3.HashString128(key)
@@ -123,7 +123,7 @@ func (r *runner) findRequest(ctx context.Context, key string, sum uint64) (shift
 
 // reportColumns calls Config.Warn for each of the reader's warnings and for each new column. before is the topic's
 // earlier schema, or nil for a new topic.
-func (r *runner) reportColumns(before *arrow.Schema, d *decoded) {
+func (r *runner) reportColumns(before *arrow.Schema, d *decodedRequest) {
 	if r.cfg.Warn == nil {
 		return
 	}
@@ -137,8 +137,8 @@ func (r *runner) reportColumns(before *arrow.Schema, d *decoded) {
 	}
 }
 
-// decoded holds the rows of a request.
-type decoded struct {
+// decodedRequest holds the rows of a request.
+type decodedRequest struct {
 	schema   *arrow.Schema // the topic's columns, followed by the new ones
 	chunks   []file.Chunk
 	warnings []string
@@ -146,7 +146,7 @@ type decoded struct {
 	bytes    int64 // size of the chunks
 }
 
-func (d *decoded) release() {
+func (d *decodedRequest) release() {
 	for _, c := range d.chunks {
 		c.Rows.Release()
 	}
@@ -154,7 +154,7 @@ func (d *decoded) release() {
 }
 
 // hasValues reports whether the named column, or any column if name is "", has a value in some row.
-func (d *decoded) hasValues(name string) bool {
+func (d *decodedRequest) hasValues(name string) bool {
 	for _, c := range d.chunks {
 		for i, column := range c.Rows.Columns() {
 			if (name == "" || name == c.Rows.ColumnName(i)) && hasValue(column) {
@@ -166,16 +166,16 @@ func (d *decoded) hasValues(name string) bool {
 }
 
 // count adds to the size of the rows, and passes the number to Request.Hold.
-func (d *decoded) count(bytes int) error {
+func (d *decodedRequest) count(bytes int) error {
 	d.bytes += int64(max(0, bytes))
-	if err := d.req.check(d.bytes); err != nil || d.req.Hold == nil || bytes <= 0 {
+	if err := d.req.checkSizeLimit(d.bytes); err != nil || d.req.Hold == nil || bytes <= 0 {
 		return err
 	}
 	return d.req.Hold(int64(bytes))
 }
 
-// check returns an error if decoded rows of this size exceed the limit.
-func (req *Request) check(bytes int64) error {
+// checkSizeLimit returns an error if decoded rows of this size exceed the limit.
+func (req *Request) checkSizeLimit(bytes int64) error {
 	if req.MaxBytes > 0 && bytes > req.MaxBytes {
 		return tidemill.Invalid("the rows take more than %d bytes in memory", "send fewer rows in a request", req.MaxBytes)
 	}
@@ -200,15 +200,15 @@ func (req *Request) checkCells(format file.Format, schemas ...*arrow.Schema) err
 			counted[f.Name] = true
 		}
 	}
-	if req.check(rowBytes*int64(len(req.Body)/2)) == nil { // a row has at least two bytes
+	if req.checkSizeLimit(rowBytes*int64(len(req.Body)/2)) == nil { // a row has at least two bytes
 		return nil
 	}
-	return req.check(rowBytes * int64(file.CountRows(req.Body, format)))
+	return req.checkSizeLimit(rowBytes * int64(file.CountRows(req.Body, format)))
 }
 
 // decode fills d with the rows of req, in the form in which they are appended. It detects every error that the rows can
 // cause, before anything is appended.
-func (r *runner) decode(ctx context.Context, req *Request, d *decoded) error {
+func (r *runner) decode(ctx context.Context, req *Request, d *decodedRequest) error {
 	if req.Decoding != nil {
 		done, err := req.Decoding(ctx)
 		if err != nil {
@@ -224,15 +224,15 @@ func (r *runner) decode(ctx context.Context, req *Request, d *decoded) error {
 		// Fast path: most requests are written by programs and have exactly the topic's columns. Other requests, and
 		// all errors, take the slower path below.
 		rs, err := file.OpenExact(r.in.name, req.Body, opts.Format, r.info.Schema)
-		if err == nil && r.read(ctx, rs, d) == nil && d.hasValues(r.cfg.KeyColumn) {
-			return r.fit(d, rs.Schema())
+		if err == nil && r.readChunks(ctx, rs, d) == nil && d.hasValues(r.cfg.KeyColumn) {
+			return r.convertToTopicSchema(d, rs.Schema())
 		}
 		d.release()
 	}
 	opts.Plain, opts.Empty, opts.Widen, opts.Key = true, true, true, r.cfg.KeyColumn
 	opts.InferRows = len(req.Body) + 1 // infer the schema from all rows, because any row may add a column
 	if r.topic != nil {
-		opts.Continue(r.info.Schema)
+		opts.AddTopicTypes(r.info.Schema)
 	}
 	rs, err := file.OpenRows(r.in.name, bytes.NewReader(req.Body), opts)
 	if err != nil {
@@ -242,17 +242,17 @@ func (r *runner) decode(ctx context.Context, req *Request, d *decoded) error {
 		rs.Close()
 		return err
 	}
-	if err := r.read(ctx, rs, d); err != nil || len(d.chunks) == 0 {
+	if err := r.readChunks(ctx, rs, d); err != nil || len(d.chunks) == 0 {
 		return err
 	}
-	return r.fit(d, rs.Schema())
+	return r.convertToTopicSchema(d, rs.Schema())
 }
 
-// read appends all rows of rs to d, and closes rs.
-func (r *runner) read(ctx context.Context, rs file.Rows, d *decoded) error {
+// readChunks appends all rows of rs to d, and closes rs.
+func (r *runner) readChunks(ctx context.Context, rs file.Rows, d *decodedRequest) error {
 	defer rs.Close()
-	d.warnings = file.Describe(rs).Warnings
-	for !file.Empty(rs) {
+	d.warnings = file.DetectionOf(rs).Warnings
+	for !file.HasOnlyHeader(rs) {
 		c, err := rs.Next(r.cfg.BatchRows)
 		if errors.Is(err, io.EOF) {
 			break
@@ -268,9 +268,9 @@ func (r *runner) read(ctx context.Context, rs file.Rows, d *decoded) error {
 	return nil
 }
 
-// fit converts all chunks to the schema that the topic will have. read is the schema of the last chunk, which has the
+// convertToTopicSchema converts all chunks to the schema that the topic will have. read is the schema of the last chunk, which has the
 // widest types. A new column without any value is left out, so that a later request decides its type.
-func (r *runner) fit(d *decoded, read *arrow.Schema) error {
+func (r *runner) convertToTopicSchema(d *decodedRequest, read *arrow.Schema) error {
 	if _, err := newDealer(read, 1, r.cfg.KeyColumn); err != nil {
 		return err
 	}
@@ -297,7 +297,7 @@ func (r *runner) fit(d *decoded, read *arrow.Schema) error {
 	if d.schema, err = rows.Check(arrow.NewSchema(fields, nil)); err != nil {
 		return err
 	}
-	fitter := rows.NewFitter(d.schema, r.cfg.Read.Mem)
+	fitter := rows.NewSchemaConverter(d.schema, r.cfg.Read.Mem)
 	for i := range d.chunks {
 		c := &d.chunks[i]
 		part, size := project(c.Rows, kept), rows.Size(c.Rows)
@@ -311,7 +311,7 @@ func (r *runner) fit(d *decoded, read *arrow.Schema) error {
 		if err := d.count(rows.Size(fitted) - size); err != nil {
 			return err
 		}
-		if err := file.Within(r.in.name, *c, rows.MaxAppend, func(file.Chunk) error { return nil }, r.large); err != nil {
+		if err := file.SplitAroundOversized(r.in.name, *c, rows.MaxAppend, func(file.Chunk) error { return nil }, r.handleOversizedRow); err != nil {
 			return err
 		}
 	}

@@ -149,7 +149,7 @@ func TestConcurrentRequests(t *testing.T) {
 		}
 	}
 	once(t, parts, n)
-	if names := colname.Of(infoOf(t, s).Schema); len(names) != 4 {
+	if names := colname.FromSchema(infoOf(t, s).Schema); len(names) != 4 {
 		t.Errorf("columns %v", names)
 	}
 }
@@ -173,7 +173,7 @@ func FuzzRequest(f *testing.F) {
 		var first Result
 		var err error
 		// A refused body takes memory in proportion to its size.
-		if took := testrun.Allocated(func() { first, err = Append(t.Context(), s, cfg, req) }); err != nil && took > 8<<20+1024*len(body) {
+		if took := testrun.AllocatedBytes(func() { first, err = Append(t.Context(), s, cfg, req) }); err != nil && took > 8<<20+1024*len(body) {
 			t.Fatalf("a body of %d bytes takes %d before it is refused: %v", len(body), took, err)
 		}
 		if err != nil && (!errors.Is(err, tidemill.ErrInvalid) || first.Rows > 0 || infoOf(t, s).Schema.NumFields() != 1) {

@@ -81,7 +81,7 @@ func TestEarlierKeys(t *testing.T) {
 	}
 	defer f.Close()
 	in := &input{name: path, format: file.CSV}
-	if err := in.identify(&Config{}, 0, f); err != nil {
+	if err := in.setKeyPrefixAndSize(&Config{}, 0, f); err != nil {
 		t.Fatal(err)
 	}
 	rs, err := file.OpenRows(path, f, file.Options{})

@@ -82,7 +82,7 @@ func TestLimitsHoldWhileReading(t *testing.T) {
 		s := mem.New(mem.Config{})
 		defer s.Close()
 		var err error
-		took := testrun.Allocated(func() {
+		took := testrun.AllocatedBytes(func() {
 			_, err = Append(t.Context(), s, Config{Topic: "t", Read: file.Options{Format: file.JSONL, Encoding: "utf-8"}}, Request{Body: []byte(c.body), MaxBytes: 256 << 20})
 		})
 		if err == nil || !strings.Contains(err.Error(), c.want) || took > 24<<20 {

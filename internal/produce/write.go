@@ -51,13 +51,13 @@ type writer struct {
 	mu     sync.Mutex  // guards r.res, r.from, r.at and r.seen
 }
 
-// put appends, as one source.Write, the rows of a chunk that the topic does not have yet.
-func (r *runner) put(ctx context.Context, deal dealer, c file.Chunk) error {
+// appendMissingRows appends, as one source.Write, the rows of a chunk that the topic does not have yet.
+func (r *runner) appendMissingRows(ctx context.Context, deal partitioner, c file.Chunk) error {
 	from := make([]int64, len(r.from))
 	for p, m := range r.from {
 		from[p] = m.row
 	}
-	byPart, skipped := deal.deal(c.Rows, c.First, from)
+	byPart, skipped := deal.partitionRows(c.Rows, c.First, from)
 	r.res.Skipped += skipped
 	n := c.Rows.NumRows() - skipped
 	if n == 0 {
@@ -161,7 +161,7 @@ func (w *writer) sendOnce(ctx context.Context, p int, piece arrow.RecordBatch, i
 	r, first := w.r, w.c.First
 	// The key's number is the mark after the piece's last row. The key also names the last known key as its
 	// predecessor, so that a run with different batch boundaries cannot add a row again.
-	end := r.after(w.c, idx[len(idx)-1])
+	end := r.markAfterRow(w.c, idx[len(idx)-1])
 	key := source.Key{Prefix: r.in.prefix, Number: end.number}
 	for {
 		at, there := r.at[p], 0 // only this goroutine changes r.at[p]
@@ -169,7 +169,7 @@ func (w *writer) sendOnce(ctx context.Context, p int, piece arrow.RecordBatch, i
 			there++
 		}
 		if there == len(idx) {
-			w.advance(p, at, there)
+			w.advanceMark(p, at, there)
 			return nil
 		}
 		key.After = at.number
@@ -177,13 +177,13 @@ func (w *writer) sendOnce(ctx context.Context, p int, piece arrow.RecordBatch, i
 		err := w.send(ctx, p, rest, idx[there:], key.String())
 		rest.Release()
 		if err == nil {
-			w.advance(p, end, there)
+			w.advanceMark(p, end, there)
 			return nil
 		}
 		if errors.Is(err, tidemill.ErrConflict) || errors.Is(err, tidemill.ErrExists) {
-			last, lerr := r.last(ctx, p)
+			last, lerr := r.lastMark(ctx, p)
 			if lerr == nil && last.row > at.row {
-				if lerr = w.overtaken(p, last); lerr != nil {
+				if lerr = w.noteConcurrentAppend(p, last); lerr != nil {
 					return lerr
 				}
 				continue
@@ -194,17 +194,17 @@ func (w *writer) sendOnce(ctx context.Context, p int, piece arrow.RecordBatch, i
 	}
 }
 
-// advance records that partition p holds the input up to m, and counts the rows that were skipped.
-func (w *writer) advance(p int, m mark, skipped int) {
+// advanceMark records that partition p holds the input up to m, and counts the rows that were skipped.
+func (w *writer) advanceMark(p int, m progressMark, skipped int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.r.at[p] = m
 	w.r.res.Skipped += int64(skipped)
 }
 
-// overtaken records that a concurrent run has already appended the input to partition p, up to the mark m. It fails if
+// noteConcurrentAppend records that a concurrent run has already appended the input to partition p, up to the mark m. It fails if
 // that run's rows differ from this one's.
-func (w *writer) overtaken(p int, m mark) error {
+func (w *writer) noteConcurrentAppend(p int, m progressMark) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.r.at[p], w.r.from[p] = m, m
@@ -220,7 +220,7 @@ func (w *writer) send(ctx context.Context, p int, rec arrow.RecordBatch, idx []i
 			write.Index[k] = w.numbers[i]
 		}
 	}
-	got, err := bounded(ctx, w.r.cfg.Timeout, w.waiting, func(ctx context.Context) (tidemill.Range, error) {
+	got, err := callWithTimeout(ctx, w.r.cfg.Timeout, w.waiting, func(ctx context.Context) (tidemill.Range, error) {
 		return source.AppendWrite(ctx, w.r.topic, p, rec, key, write)
 	})
 	if err != nil {

@@ -41,12 +41,12 @@ func inWriteOrder(t *testing.T, s source.Stream) ([]int64, error) {
 		return nil, err
 	}
 	type row struct {
-		source.Stamp
+		source.WriteStamp
 		id int64
 	}
 	var all []row
 	for p, part := range ids(t, s, "t") {
-		for i, stamp := range sourcetest.Stamps(t.Context(), t, top, p, 0, 50) {
+		for i, stamp := range sourcetest.ReadStamps(t.Context(), t, top, p, 0, 50) {
 			if stamp.Of != source.AppendTime {
 				all = append(all, row{stamp, part[i]})
 			}
@@ -57,7 +57,7 @@ func inWriteOrder(t *testing.T, s source.Stream) ([]int64, error) {
 	for len(all) > 0 {
 		first := all[0]
 		for i := range max(1, first.Of) {
-			if len(all) == 0 || all[0].Stamp != (source.Stamp{Time: first.Time, Index: i, Of: first.Of}) {
+			if len(all) == 0 || all[0].WriteStamp != (source.WriteStamp{Time: first.Time, Index: i, Of: first.Of}) {
 				return nil, fmt.Errorf("the write of %+v lacks row %d", first, i)
 			}
 			order, all = append(order, all[0].id), all[1:]

@@ -19,16 +19,16 @@ import (
 // Anomalies takes the place of the label's type in the State of a job without a label.
 const Anomalies = "anomalies"
 
-// KindOf returns the type of a job's label, or Anomalies.
-func KindOf(s *tidemill.Spec) string {
+// LabelKind returns the type of a job's label, or Anomalies.
+func LabelKind(s *tidemill.Spec) string {
 	if !s.HasLabel() {
 		return Anomalies
 	}
 	return s.Label.Type
 }
 
-// Found builds the Outcome of one example of a job without a label.
-func Found(score, alert float32, f engine.Finding) Outcome {
+// AnomalyOutcome builds the Outcome of one example of a job without a label.
+func AnomalyOutcome(score, alert float32, f engine.AnomalyFinding) Outcome {
 	return Outcome{Score: score, Loss: alert, Label: float32(f.Reason), Correct: !f.Uncounted}
 }
 
@@ -79,7 +79,7 @@ func (l *alertLog) append(dst []byte) []byte {
 }
 
 // alertLog reads the log of a job with so many examples.
-func (r *reader) alertLog(examples int64) (l alertLog) {
+func (r *stateDecoder) alertLog(examples int64) (l alertLog) {
 	l.uncounted = int64(r.uint(uint64(examples)))
 	for range r.uint(keptAlerts) {
 		l.alerts = append(l.alerts, alert{int64(r.uint(uint64(examples))), int(r.uint(math.MaxInt32))})
@@ -87,8 +87,8 @@ func (r *reader) alertLog(examples int64) (l alertLog) {
 	return l
 }
 
-// Alerts is the headline figure of a model without a label. Each row was scored just before the job counted it.
-type Alerts struct {
+// AlertSummary is the headline figure of a model without a label. Each row was scored just before the job counted it.
+type AlertSummary struct {
 	Alerts int64                `json:"alerts"` // number of alerts among the newest Rows rows
 	Rows   int64                `json:"rows"`
 	Budget tidemill.AlertBudget `json:"budget"`
@@ -116,8 +116,8 @@ func Commonest(counts map[anomaly.Cause]int64) (all []ReasonCount) {
 }
 
 // Alerts returns the recent alerts of a job without a label. s may be nil if the job has not trained yet.
-func (s *State) Alerts(job *tidemill.Spec) *Alerts {
-	out := &Alerts{Budget: job.Anomalies.Alerts}
+func (s *State) Alerts(job *tidemill.Spec) *AlertSummary {
+	out := &AlertSummary{Budget: job.Anomalies.Alerts}
 	if s == nil {
 		return out
 	}
@@ -140,10 +140,10 @@ func (s *State) Alerts(job *tidemill.Spec) *Alerts {
 }
 
 // Rate returns the share of the rows that were alerts.
-func (a *Alerts) Rate() float64 { return float64(a.Alerts) / float64(max(1, a.Rows)) }
+func (a *AlertSummary) Rate() float64 { return float64(a.Alerts) / float64(max(1, a.Rows)) }
 
-// OneIn formats a share of rows in the form of a budget.
-func OneIn(share float64) string {
+// FormatAlertRate formats a share of rows in the form of a budget.
+func FormatAlertRate(share float64) string {
 	switch {
 	case share <= 0:
 		return "none"
@@ -156,12 +156,12 @@ func OneIn(share float64) string {
 }
 
 // String returns the figure as all commands print it.
-func (a *Alerts) String() string {
-	return fmt.Sprintf("%s, budget %s, on the newest %s rows", OneIn(a.Rate()), OneIn(a.Budget.Share()), numtext.Count(a.Rows))
+func (a *AlertSummary) String() string {
+	return fmt.Sprintf("%s, budget %s, on the newest %s rows", FormatAlertRate(a.Rate()), FormatAlertRate(a.Budget.Share()), numtext.Count(a.Rows))
 }
 
-// Flood returns a warning if the rate of alerts is far above the budget, and otherwise "".
-func (a *Alerts) Flood() string {
+// HighRateWarning returns a warning if the rate of alerts is far above the budget, and otherwise "".
+func (a *AlertSummary) HighRateWarning() string {
 	const least = 10 // fewer alerts may be chance
 	if a.Alerts < least || a.Rate() < min(farAbove*a.Budget.Share(), (1+a.Budget.Share())/2) {
 		return ""

@@ -5,21 +5,21 @@ import "math"
 // Curve is a job's learning curve: its progressive loss over time, with each prediction made before its row was
 // learned.
 type Curve struct {
-	Windows []Window `json:"windows"`
+	Windows []LossWindow `json:"windows"`
 	// Calibration compares the newest predictions with their labels, in ten bins of probability. It is set only for
 	// binary labels.
-	Calibration []Bin `json:"calibration,omitempty"`
+	Calibration []CalibrationBin `json:"calibration,omitempty"`
 }
 
-// A Window holds the mean losses on a range of consecutive examples.
-type Window struct {
+// A LossWindow holds the mean losses on a range of consecutive examples.
+type LossWindow struct {
 	Until    int64   `json:"until"` // number of examples up to the end of the window
 	Loss     float64 `json:"loss"`
 	Constant float64 `json:"constant_loss"` // loss of the constant baseline on the same examples
 }
 
-// A Bin summarizes the predictions whose probability lies in one tenth of the range from 0 to 1.
-type Bin struct {
+// A CalibrationBin summarizes the predictions whose probability lies in one tenth of the range from 0 to 1.
+type CalibrationBin struct {
 	From float64 `json:"from"`
 	To   float64 `json:"to"`
 	Rows float64 `json:"rows"` // weighted number of rows in the bin
@@ -33,7 +33,7 @@ const calibrationRows = 5000
 // Curve returns the loss in each window. The last window is left out until it has a quarter as many rows as the
 // largest.
 func (s *State) Curve() Curve {
-	c := Curve{Windows: []Window{}}
+	c := Curve{Windows: []LossWindow{}}
 	until, most := int64(0), int64(0)
 	for i := range s.windows {
 		most = max(most, s.windows[i].N)
@@ -45,7 +45,7 @@ func (s *State) Curve() Curve {
 			continue
 		}
 		r := s.report(&w)
-		c.Windows = append(c.Windows, Window{until, r.Loss, r.PriorLoss})
+		c.Windows = append(c.Windows, LossWindow{until, r.Loss, r.PriorLoss})
 	}
 	var t Sums
 	for k := len(s.windows) - 1; k >= 0 && t.N < calibrationRows; k-- {
@@ -56,8 +56,8 @@ func (s *State) Curve() Curve {
 }
 
 // calibration regroups the histogram of the scores' logits into ten bins of probability.
-func (t *Sums) calibration() []Bin {
-	tenths := make([]Bin, 10)
+func (t *Sums) calibration() []CalibrationBin {
+	tenths := make([]CalibrationBin, 10)
 	for i := range t.Pos {
 		rows := t.Pos[i] + t.Neg[i]
 		p := 1 / (1 + math.Exp(logitMax-(float64(i)+0.5)*2*logitMax/bins))
@@ -66,10 +66,10 @@ func (t *Sums) calibration() []Bin {
 		b.Mean += rows * p
 		b.True += t.Pos[i]
 	}
-	var out []Bin
+	var out []CalibrationBin
 	for i, b := range tenths {
 		if b.Rows > 0 {
-			out = append(out, Bin{float64(i) / 10, float64(i+1) / 10, b.Rows, b.Mean / b.Rows, b.True / b.Rows})
+			out = append(out, CalibrationBin{float64(i) / 10, float64(i+1) / 10, b.Rows, b.Mean / b.Rows, b.True / b.Rows})
 		}
 	}
 	return out

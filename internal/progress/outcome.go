@@ -60,9 +60,9 @@ func outcomeAt(data []byte, i int) Outcome {
 	}
 }
 
-// Judge builds the Outcome of one example from its predictions, label and loss. pred has one value, or one per class
+// NewOutcome builds the Outcome of one example from its predictions, label and loss. pred has one value, or one per class
 // for a multiclass label.
-func Judge(labelType string, pred []float32, label, loss float32) Outcome {
+func NewOutcome(labelType string, pred []float32, label, loss float32) Outcome {
 	o := Outcome{Label: label, Loss: loss}
 	switch labelType {
 	case tidemill.Multiclass:
@@ -85,9 +85,9 @@ func Judge(labelType string, pred []float32, label, loss float32) Outcome {
 	return o
 }
 
-// Outcomes iterates over the outcomes that AppendOutcomes wrote, with their indexes. It ignores an incomplete outcome
+// DecodeOutcomes iterates over the outcomes that AppendOutcomes wrote, with their indexes. It ignores an incomplete outcome
 // at the end.
-func Outcomes(data []byte) iter.Seq2[int, Outcome] {
+func DecodeOutcomes(data []byte) iter.Seq2[int, Outcome] {
 	return func(yield func(int, Outcome) bool) {
 		for i := range len(data) / outcomeBytes {
 			if !yield(i, outcomeAt(data, i)) {

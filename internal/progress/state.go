@@ -68,7 +68,7 @@ func (s *State) Add(partition int, first int64, outcomes, weights []byte) error 
 			s.log.add(s.total.N+1, o)
 			o.Label, o.Correct = 0, false
 		}
-		w := s.window(first + int64(i))
+		w := s.windowSumsAt(first + int64(i))
 		known := s.last[partition] == s.last[partition]
 		same := s.last[partition] == o.Label
 		if s.total.Weight == 0 && s.labelType == tidemill.Regression {
@@ -79,7 +79,7 @@ func (s *State) Add(partition int, first int64, outcomes, weights []byte) error 
 		s.last[partition] = o.Label
 		score := 0
 		if s.labelType == tidemill.Binary {
-			score = bin(o.Score)
+			score = logitBin(o.Score)
 		}
 		weight := 1.0
 		if len(weights) > 0 {
@@ -127,7 +127,7 @@ func (s *State) add(t *Sums, o Outcome, weight float64, score int, known, same b
 	}
 }
 
-func bin(p float32) int {
+func logitBin(p float32) int {
 	x := math.Log(float64(p) / (1 - float64(p)))
 	if x != x {
 		return 0
@@ -136,7 +136,7 @@ func bin(p float32) int {
 	return int(max(0, min(bins-1, (x+logitMax)*bins/(2*logitMax))))
 }
 
-func (s *State) window(offset int64) *Sums {
+func (s *State) windowSumsAt(offset int64) *Sums {
 	for offset/s.width >= maxWindows {
 		merged := s.windows[:0]
 		for i := 0; i < len(s.windows); i += 2 {
@@ -184,9 +184,9 @@ func (s *State) Examples() int64 { return s.total.N }
 // Weight returns the total weight of the added outcomes.
 func (s *State) Weight() float64 { return s.total.Weight }
 
-// Prior returns the constant baseline's prediction for the labels so far: the positive rate, the mean, or the frequency
+// BaselinePrediction returns the constant baseline's prediction for the labels so far: the positive rate, the mean, or the frequency
 // of each class by class index.
-func (s *State) Prior(outputs int) []float32 {
+func (s *State) BaselinePrediction(outputs int) []float32 {
 	p := make([]float32, outputs)
 	n := s.total.Weight
 	if s.labelType != tidemill.Multiclass {
@@ -253,10 +253,10 @@ func (s *State) report(t *Sums) Report {
 	case tidemill.Regression:
 		r.PriorLoss = (t.LabelSq/n - mean*mean) / 2
 	case tidemill.Multiclass:
-		r.PriorLoss = metric.Entropy(slices.Sorted(maps.Values(s.classes)), s.total.Weight)
+		r.PriorLoss = metric.BaselineLogLoss(slices.Sorted(maps.Values(s.classes)), s.total.Weight)
 	default:
-		r.PriorLoss = metric.Entropy([]float64{mean, 1 - mean}, 1)
-		var ranking metric.Ranking
+		r.PriorLoss = metric.BaselineLogLoss([]float64{mean, 1 - mean}, 1)
+		var ranking metric.AUCAccumulator
 		for bin := len(t.Pos) - 1; bin >= 0; bin-- {
 			ranking.Add(t.Pos[bin], t.Neg[bin])
 		}
@@ -350,7 +350,7 @@ func (t *Sums) append(dst []byte, weighted bool) []byte {
 
 // Load decodes a state that AppendBinary wrote. It returns tidemill.ErrCorrupt for malformed data.
 func Load(data []byte) (*State, error) {
-	r := reader{data: data}
+	r := stateDecoder{data: data}
 	format := r.byte()
 	if format != stateFormat && format != weightedFormat {
 		return nil, fmt.Errorf("progress: state of format %d: %w", format, tidemill.ErrCorrupt)
@@ -373,7 +373,7 @@ func Load(data []byte) (*State, error) {
 	}
 	for range r.uint(1 << 20) {
 		k := r.uint(1 << 24)
-		s.classes[float32(k)] = r.count(math.MaxInt64)
+		s.classes[float32(k)] = r.exampleCount(math.MaxInt64)
 		if r.bad {
 			break
 		}
@@ -387,15 +387,15 @@ func Load(data []byte) (*State, error) {
 	return s, nil
 }
 
-type reader struct {
+type stateDecoder struct {
 	data     []byte
 	weighted bool // true if counts are stored as float64 sums of weights
 	bad      bool
 }
 
-func (r *reader) fail() { r.bad, r.data = true, nil }
+func (r *stateDecoder) fail() { r.bad, r.data = true, nil }
 
-func (r *reader) byte() byte {
+func (r *stateDecoder) byte() byte {
 	if len(r.data) == 0 {
 		r.fail()
 		return 0
@@ -405,7 +405,7 @@ func (r *reader) byte() byte {
 	return b
 }
 
-func (r *reader) uint(most uint64) uint64 {
+func (r *stateDecoder) uint(most uint64) uint64 {
 	v, n := binary.Uvarint(r.data)
 	if n <= 0 || v > most {
 		r.fail()
@@ -415,7 +415,7 @@ func (r *reader) uint(most uint64) uint64 {
 	return v
 }
 
-func (r *reader) bytes(n uint64) []byte {
+func (r *stateDecoder) bytes(n uint64) []byte {
 	if uint64(len(r.data)) < n {
 		r.fail()
 		return nil
@@ -425,7 +425,7 @@ func (r *reader) bytes(n uint64) []byte {
 	return b
 }
 
-func (r *reader) fixed(n uint64) uint64 {
+func (r *stateDecoder) fixed(n uint64) uint64 {
 	b := r.bytes(n)
 	var v uint64
 	for i := len(b) - 1; i >= 0; i-- {
@@ -434,8 +434,8 @@ func (r *reader) fixed(n uint64) uint64 {
 	return v
 }
 
-// count reads a number of examples, or their total weight in a weighted state.
-func (r *reader) count(most uint64) float64 {
+// exampleCount reads a number of examples, or their total weight in a weighted state.
+func (r *stateDecoder) exampleCount(most uint64) float64 {
 	if !r.weighted {
 		return float64(r.uint(most))
 	}
@@ -447,14 +447,14 @@ func (r *reader) count(most uint64) float64 {
 	return v
 }
 
-func (r *reader) sums() Sums {
+func (r *stateDecoder) sums() Sums {
 	t := Sums{N: int64(r.uint(math.MaxInt64))}
 	t.Weight = float64(t.N)
 	if r.weighted {
-		t.Weight = r.count(0)
+		t.Weight = r.exampleCount(0)
 	}
 	for _, p := range []*float64{&t.Correct, &t.NoChange, &t.NoChangeN} {
-		*p = r.count(math.MaxInt64)
+		*p = r.exampleCount(math.MaxInt64)
 	}
 	for _, p := range []*float64{&t.Loss, &t.Score, &t.Label, &t.LabelSq} {
 		*p = math.Float64frombits(r.fixed(8))
@@ -468,7 +468,7 @@ func (r *reader) sums() Sums {
 		at := uint64(0)
 		for range n {
 			at += r.uint(bins)
-			c := r.count(math.MaxUint32)
+			c := r.exampleCount(math.MaxUint32)
 			if at >= bins || r.bad {
 				r.fail()
 				return t

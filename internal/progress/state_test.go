@@ -24,7 +24,7 @@ func random(seed uint64, n int) []Outcome {
 		if y == 0 {
 			loss = -math.Log(1 - float64(p))
 		}
-		outs[i] = Judge(tidemill.Binary, []float32{p}, y, float32(loss))
+		outs[i] = NewOutcome(tidemill.Binary, []float32{p}, y, float32(loss))
 	}
 	return outs
 }
@@ -162,7 +162,7 @@ func TestWeights(t *testing.T) {
 				t.Errorf("%s, %s: %v with weights, %v with repeated examples", kind, name, x[0], x[1])
 			}
 		}
-		if p, q := weighted.Prior(2), repeated.Prior(2); math.Abs(float64(p[0]-q[0])) > 1e-6 {
+		if p, q := weighted.BaselinePrediction(2), repeated.BaselinePrediction(2); math.Abs(float64(p[0]-q[0])) > 1e-6 {
 			t.Errorf("%s: constant %v with weights, %v with repeated examples", kind, p, q)
 		}
 	}

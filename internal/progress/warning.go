@@ -19,10 +19,10 @@ const (
 	worseRatio, divergedRatio = 1.02, 3
 )
 
-// Ailing returns a warning, with a remedy, if a job's model has diverged or is worse than the constant baseline. recent
+// ModelWarning returns a warning, with a remedy, if a job's model has diverged or is worse than the constant baseline. recent
 // holds its metrics on the newest rows, and bad its counts of bad rows by cause. It returns "" if the model is fine or
 // there are too few rows to judge.
-func Ailing(s *tidemill.Spec, recent Report, bad map[string]int64) string {
+func ModelWarning(s *tidemill.Spec, recent Report, bad map[string]int64) string {
 	what, u := "", numtext.LossUnit{Regression: s.Label.Type == tidemill.Regression}
 	share := recent.Loss / recent.PriorLoss
 	switch {
@@ -31,13 +31,13 @@ func Ailing(s *tidemill.Spec, recent Report, bad map[string]int64) string {
 	case recent.Examples < minWarningRows || recent.PriorLoss == 0:
 		return ""
 	case !(share < divergedRatio):
-		what = fmt.Sprintf("the model diverges: on the last %s rows its %s is %.3g, and that of the constant baseline %.3g", numtext.Count(recent.Examples), u.Name(), u.Of(recent.Loss), u.Of(recent.PriorLoss))
+		what = fmt.Sprintf("the model diverges: on the last %s rows its %s is %.3g, and that of the constant baseline %.3g", numtext.Count(recent.Examples), u.Name(), u.ConvertLoss(recent.Loss), u.ConvertLoss(recent.PriorLoss))
 	case share > worseRatio:
-		what = fmt.Sprintf("the model is worse than a constant baseline: on the last %s rows its %s is %.4g, against %.4g", numtext.Count(recent.Examples), u.Name(), u.Of(recent.Loss), u.Of(recent.PriorLoss))
+		what = fmt.Sprintf("the model is worse than a constant baseline: on the last %s rows its %s is %.4g, against %.4g", numtext.Count(recent.Examples), u.Name(), u.ConvertLoss(recent.Loss), u.ConvertLoss(recent.PriorLoss))
 	default:
 		return ""
 	}
-	return what + ". " + remedy(s, !(share < divergedRatio) || Diverged(bad))
+	return what + ". " + tuningAdvice(s, !(share < divergedRatio) || Diverged(bad))
 }
 
 // Diverged reports whether most bad rows were rejected for a non-finite loss or gradient, which points to the model
@@ -52,9 +52,9 @@ func Diverged(bad map[string]int64) bool {
 	return bad[tidemill.BadGradient] >= 10 && 2*bad[tidemill.BadGradient] > all
 }
 
-// remedy returns advice on what to change in a spec whose model learns badly. diverging is true if the loss is running
+// tuningAdvice returns advice on what to change in a spec whose model learns badly. diverging is true if the loss is running
 // away.
-func remedy(s *tidemill.Spec, diverging bool) string {
+func tuningAdvice(s *tidemill.Spec, diverging bool) string {
 	if s.Architecture.Kind == tidemill.Auto {
 		return "Its columns say little about the label, or their relation to it changes faster than it can be learned: add other columns to the rows. A model that is worse than the constant baseline is not served"
 	}

@@ -95,7 +95,7 @@ func fillField(m protoreflect.Message, f protoreflect.FieldDescriptor, v any) er
 	case f.IsMap() && isMap:
 		to := m.Mutable(f).Map()
 		for k, x := range all {
-			value, err := scalar(f.MapValue(), x)
+			value, err := scalarFromJSON(f.MapValue(), x)
 			if err != nil {
 				return err
 			}
@@ -111,7 +111,7 @@ func fillField(m protoreflect.Message, f protoreflect.FieldDescriptor, v any) er
 	case f.IsList() && isList:
 		to := m.Mutable(f).List()
 		for _, x := range several {
-			value, err := scalar(f, x)
+			value, err := scalarFromJSON(f, x)
 			if err != nil {
 				return err
 			}
@@ -122,7 +122,7 @@ func fillField(m protoreflect.Message, f protoreflect.FieldDescriptor, v any) er
 	case f.Message() != nil:
 		return fillFrom(m.Mutable(f).Message(), v)
 	default:
-		value, err := scalar(f, v)
+		value, err := scalarFromJSON(f, v)
 		if err != nil {
 			return err
 		}
@@ -131,8 +131,8 @@ func fillField(m protoreflect.Message, f protoreflect.FieldDescriptor, v any) er
 	return nil
 }
 
-// scalar converts a JSON value to the type of field f. A number may be stored in a string field, where 0 becomes "".
-func scalar(f protoreflect.FieldDescriptor, v any) (protoreflect.Value, error) {
+// scalarFromJSON converts a JSON value to the type of field f. A number may be stored in a string field, where 0 becomes "".
+func scalarFromJSON(f protoreflect.FieldDescriptor, v any) (protoreflect.Value, error) {
 	number, isNumber := v.(json.Number)
 	switch f.Kind() {
 	case protoreflect.BoolKind:
@@ -165,10 +165,10 @@ func scalar(f protoreflect.FieldDescriptor, v any) (protoreflect.Value, error) {
 	return protoreflect.Value{}, fmt.Errorf("cannot store %v in a field of kind %v: %w", v, f.Kind(), tidemill.ErrCorrupt)
 }
 
-// Read copies the fields of m into v, except for the fields named in without. v should be a zero value, because fields
+// CopyFromMessage copies the fields of m into v, except for the fields named in without. v should be a zero value, because fields
 // that m omits are left unchanged.
-func Read(m proto.Message, v any, without ...string) error {
-	o := plain(m.ProtoReflect())
+func CopyFromMessage(m proto.Message, v any, without ...string) error {
+	o := messageToJSON(m.ProtoReflect())
 	for _, name := range without {
 		delete(o, name)
 	}
@@ -182,9 +182,9 @@ func Read(m proto.Message, v any, without ...string) error {
 	return nil
 }
 
-// nested converts the message in a field to its JSON representation, which may be an array or a scalar.
-func nested(m protoreflect.Message) any {
-	o := plain(m)
+// messageFieldToJSON converts the message in a field to its JSON representation, which may be an array or a scalar.
+func messageFieldToJSON(m protoreflect.Message) any {
+	o := messageToJSON(m)
 	if itemsField(m) != nil {
 		items, _ := o["items"].([]any)
 		return append([]any{}, items...) // an empty array is not null
@@ -198,12 +198,12 @@ func nested(m protoreflect.Message) any {
 	return o
 }
 
-// plain converts a message to its JSON representation, omitting zero fields.
-func plain(m protoreflect.Message) map[string]any {
+// messageToJSON converts a message to its JSON representation, omitting zero fields.
+func messageToJSON(m protoreflect.Message) map[string]any {
 	o := map[string]any{}
 	one := func(f protoreflect.FieldDescriptor, v protoreflect.Value) any {
 		if f.Message() != nil {
-			return nested(v.Message())
+			return messageFieldToJSON(v.Message())
 		}
 		return v.Interface()
 	}

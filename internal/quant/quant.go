@@ -65,17 +65,17 @@ func (f Format) Round(w []float32, key uint64) {
 		switch f {
 		case BFloat16:
 			for j, x := range some {
-				some[j] = bfloat(x, uint32(u)&0xffff)
+				some[j] = roundToBfloat16(x, uint32(u)&0xffff)
 				u >>= 16
 			}
 		case Float16:
 			for j, x := range some {
-				some[j] = float16(x, uint32(u)&0xffff)
+				some[j] = roundToFloat16(x, uint32(u)&0xffff)
 				u >>= 16
 			}
 		case Int8:
 			for j, x := range some {
-				some[j] = multiple(x, scale, 127, uint32(u)&0xffff)
+				some[j] = roundToMultiple(x, scale, 127, uint32(u)&0xffff)
 				u >>= 16
 			}
 		}
@@ -89,11 +89,11 @@ func (f Format) Nearest(w []float32) {
 	for i, x := range w {
 		switch f {
 		case BFloat16:
-			w[i] = bfloat(x, 1<<15)
+			w[i] = roundToBfloat16(x, 1<<15)
 		case Float16:
-			w[i] = float16(x, 1<<15)
+			w[i] = roundToFloat16(x, 1<<15)
 		case Int8:
-			w[i] = multiple(x, scale, 127, 1<<15)
+			w[i] = roundToMultiple(x, scale, 127, 1<<15)
 		}
 	}
 }
@@ -109,7 +109,7 @@ const (
 	smallestNormal16 = 0x38800000
 )
 
-func bfloat(x float32, u uint32) float32 {
+func roundToBfloat16(x float32, u uint32) float32 {
 	b := math.Float32bits(x)
 	m := b &^ sign
 	if m > infinite {
@@ -118,7 +118,7 @@ func bfloat(x float32, u uint32) float32 {
 	return math.Float32frombits(b&sign | min(m+u, largestBFloat16)&^0xffff)
 }
 
-func float16(x float32, u uint32) float32 {
+func roundToFloat16(x float32, u uint32) float32 {
 	b := math.Float32bits(x)
 	m := b &^ sign
 	switch {
@@ -127,13 +127,13 @@ func float16(x float32, u uint32) float32 {
 	case m >= smallestNormal16:
 		return math.Float32frombits(b&sign | min(m+u>>3, largestFloat16)&^0x1fff)
 	}
-	return multiple(x, 0x1p-24, 1<<10, u)
+	return roundToMultiple(x, 0x1p-24, 1<<10, u)
 }
 
-// multiple rounds x to n·step for an integer n with |n| ≤ most. step is a power of two. In an Int8 row, step is 0 if
+// roundToMultiple rounds x to n·step for an integer n with |n| ≤ most. step is a power of two. In an Int8 row, step is 0 if
 // all weights are 0, and NaN if any weight is NaN; the result is then step itself. The result is never -0, which an
 // integer cannot store.
-func multiple(x, step float32, most float64, u uint32) float32 {
+func roundToMultiple(x, step float32, most float64, u uint32) float32 {
 	if step == 0 || step != step {
 		return step
 	}
@@ -182,9 +182,9 @@ func (f Format) Pack(dst, w []float32) {
 		}
 	case Float16:
 		for i := range dst {
-			v := half(w[2*i])
+			v := float16Bits(w[2*i])
 			if 2*i+1 < len(w) {
-				v |= half(w[2*i+1]) << 16
+				v |= float16Bits(w[2*i+1]) << 16
 			}
 			dst[i] = math.Float32frombits(v)
 		}
@@ -236,8 +236,8 @@ func (f Format) Unpack(w, src []float32) {
 	}
 }
 
-// half returns the float16 bits of x, which must be representable as a float16 or be NaN.
-func half(x float32) uint32 {
+// float16Bits returns the float16 bits of x, which must be representable as a float16 or be NaN.
+func float16Bits(x float32) uint32 {
 	b := math.Float32bits(x)
 	s, m := b>>16&0x8000, b&^sign
 	switch {

@@ -15,23 +15,23 @@ import (
 
 // Free returns the number of bytes of memory still available to this process. It returns false if the system does not
 // report it.
-func Free() (int64, bool) { return free(os.DirFS("/")) }
+func Free() (int64, bool) { return freeOnLinux(os.DirFS("/")) }
 
-// free implements Free for Linux. It reads /proc/meminfo and the limits of the process's cgroup and its ancestors.
-func free(root fs.FS) (int64, bool) {
-	machine := fields(root, "proc/meminfo")
+// freeOnLinux implements Free for Linux. It reads /proc/meminfo and the limits of the process's cgroup and its ancestors.
+func freeOnLinux(root fs.FS) (int64, bool) {
+	machine := readKeyValueFile(root, "proc/meminfo")
 	available, known := machine["MemAvailable:"]
 	if !known {
 		return 0, false
 	}
 	left := (available + machine["SwapFree:"]) << 10
-	for group := groupOf(root); ; group = path.Dir(group) {
+	for group := cgroupPath(root); ; group = path.Dir(group) {
 		dir := path.Join("sys/fs/cgroup", group)
-		most, limited := number(root, dir+"/memory.max")
-		used, _ := number(root, dir+"/memory.current")
+		most, limited := readIntFile(root, dir+"/memory.max")
+		used, _ := readIntFile(root, dir+"/memory.current")
 		if limited {
 			// Inactive page cache counts as used, but the kernel reclaims it when memory is needed.
-			left = min(left, max(0, most-used+fields(root, dir+"/memory.stat")["inactive_file"]))
+			left = min(left, max(0, most-used+readKeyValueFile(root, dir+"/memory.stat")["inactive_file"]))
 		}
 		if group == "." || group == "/" {
 			return left, true
@@ -39,8 +39,8 @@ func free(root fs.FS) (int64, bool) {
 	}
 }
 
-// groupOf returns the path of the process's cgroup, without a leading slash.
-func groupOf(root fs.FS) string {
+// cgroupPath returns the path of the process's cgroup, without a leading slash.
+func cgroupPath(root fs.FS) string {
 	text, err := fs.ReadFile(root, "proc/self/cgroup")
 	if err != nil {
 		return "."
@@ -53,9 +53,9 @@ func groupOf(root fs.FS) string {
 	return "."
 }
 
-// number reads a file that holds one integer. It returns false if the file is missing or holds something else, such as
+// readIntFile reads a file that holds one integer. It returns false if the file is missing or holds something else, such as
 // "max".
-func number(root fs.FS, name string) (int64, bool) {
+func readIntFile(root fs.FS, name string) (int64, bool) {
 	text, err := fs.ReadFile(root, name)
 	if err != nil {
 		return 0, false
@@ -64,8 +64,8 @@ func number(root fs.FS, name string) (int64, bool) {
 	return n, err == nil
 }
 
-// fields reads a file in which each line has a name and a number.
-func fields(root fs.FS, name string) map[string]int64 {
+// readKeyValueFile reads a file in which each line has a name and a number.
+func readKeyValueFile(root fs.FS, name string) map[string]int64 {
 	all := map[string]int64{}
 	text, err := fs.ReadFile(root, name)
 	if err != nil {

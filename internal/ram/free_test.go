@@ -20,7 +20,7 @@ func TestFree(t *testing.T) {
 		"a group in a group": {fstest.MapFS{"proc/meminfo": machine, "proc/self/cgroup": file("4:memory:/x\n0::/a/b\n"), "sys/fs/cgroup/a/b/memory.max": file("max\n"),
 			"sys/fs/cgroup/a/memory.max": file("1000"), "sys/fs/cgroup/a/memory.current": file("4000")}, 0},
 	} {
-		got, known := free(c.root)
+		got, known := freeOnLinux(c.root)
 		if !known {
 			got = -1
 		}

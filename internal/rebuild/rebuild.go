@@ -84,12 +84,14 @@ type File struct {
 	Note string `json:"note,omitempty"`
 }
 
-// impossible is an error that gives the reason why a version cannot be rebuilt.
-type impossible struct{ why string }
+// notRebuildableError is an error that gives the reason why a version cannot be rebuilt.
+type notRebuildableError struct{ why string }
 
-func (e *impossible) Error() string { return e.why }
+func (e *notRebuildableError) Error() string { return e.why }
 
-func cannot(format string, args ...any) error { return &impossible{fmt.Sprintf(format, args...)} }
+func notRebuildablef(format string, args ...any) error {
+	return &notRebuildableError{fmt.Sprintf(format, args...)}
+}
 
 // Run rebuilds a version and compares it with the stored one. A version that differs or cannot be rebuilt is reported
 // in the Result, not as an error. Run returns tidemill.ErrNotFound if the version does not exist.
@@ -103,17 +105,17 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 		Examples: v.Examples, Profile: v.Profile, Digest: v.Digest,
 	}
 	begin := time.Now()
-	err = r.run(ctx, &cfg, v)
+	err = r.rebuildVersion(ctx, &cfg, v)
 	r.Seconds = time.Since(begin).Seconds()
-	if no := (*impossible)(nil); errors.As(err, &no) {
+	if no := (*notRebuildableError)(nil); errors.As(err, &no) {
 		r.Outcome, r.Why = Impossible, no.why
 		return r, nil
 	}
 	return r, err
 }
 
-func (r *Result) run(ctx context.Context, cfg *Config, v tidemill.Version) error {
-	last, err := lastOf(ctx, cfg.Store, v)
+func (r *Result) rebuildVersion(ctx context.Context, cfg *Config, v tidemill.Version) error {
+	last, err := sourceManifest(ctx, cfg.Store, v)
 	if err != nil {
 		return err
 	}
@@ -123,9 +125,9 @@ func (r *Result) run(ctx context.Context, cfg *Config, v tidemill.Version) error
 	}
 	r.Here = model.Profiles()
 	if !slices.Contains(r.Here, last.Profile) {
-		return cannot("the numeric profile differs: the version was trained with %s, and this process offers %s; rebuild where that profile is offered", last.Profile, strings.Join(r.Here, ", "))
+		return notRebuildablef("the numeric profile differs: the version was trained with %s, and this process offers %s; rebuild where that profile is offered", last.Profile, strings.Join(r.Here, ", "))
 	}
-	if _, err := model.CompileIn(ctx, cfg.Store, &last.Spec, schema, engine.Options{Profile: last.Profile}); err != nil {
+	if _, err := model.CompileFromStore(ctx, cfg.Store, &last.Spec, schema, engine.Options{Profile: last.Profile}); err != nil {
 		return err
 	}
 	path, err := findPath(ctx, cfg.Store, last, cfg.Since)
@@ -143,14 +145,14 @@ func (r *Result) run(ctx context.Context, cfg *Config, v tidemill.Version) error
 	if err := path.readOrder(ctx, cfg.Store); err != nil {
 		return err
 	}
-	r.Rounds, r.Rows = path.size()
+	r.Rounds, r.Rows = path.countRoundsAndRows()
 	if path.base != nil {
 		if err := copySnapshot(ctx, cfg, path.base); err != nil {
 			return err
 		}
 	}
 	begin := time.Now()
-	made, err := replay(ctx, cfg, path)
+	made, err := retrainRounds(ctx, cfg, path)
 	if err != nil {
 		return err
 	}
@@ -160,69 +162,69 @@ func (r *Result) run(ctx context.Context, cfg *Config, v tidemill.Version) error
 	return r.compare(ctx, cfg, v, made)
 }
 
-// lastOf returns the manifest of the snapshot from which a version was made.
-func lastOf(ctx context.Context, b *blob.Bucket, v tidemill.Version) (*snapshot.Manifest, error) {
+// sourceManifest returns the manifest of the snapshot from which a version was made.
+func sourceManifest(ctx context.Context, b *blob.Bucket, v tidemill.Version) (*snapshot.Manifest, error) {
 	m, err := manifest(ctx, b, v.Job, v.Snapshot, v.Lineage)
 	if err != nil {
 		return nil, err
 	}
 	if m.Digest.String() != v.Digest {
-		return nil, cannot("snapshot %d of job %s has digest %s, but the version was made from digest %s", m.Number, m.Job, m.Digest, v.Digest)
+		return nil, notRebuildablef("snapshot %d of job %s has digest %s, but the version was made from digest %s", m.Number, m.Job, m.Digest, v.Digest)
 	}
 	if m.Spec.Train.Staleness != 0 {
-		return nil, cannot("the job trained with staleness %d: its bits depend on timing, and only staleness 0 can be repeated", m.Spec.Train.Staleness)
+		return nil, notRebuildablef("the job trained with staleness %d: its bits depend on timing, and only staleness 0 can be repeated", m.Spec.Train.Staleness)
 	}
 	return m, nil
 }
 
 // manifest reads manifest n of a job, and checks that it belongs to the given lineage.
 func manifest(ctx context.Context, b *blob.Bucket, job string, n int64, lineage string) (*snapshot.Manifest, error) {
-	chain, err := snapshot.Snapshots(b, job)
+	chain, err := snapshot.ManifestChain(b, job)
 	if err != nil {
 		return nil, err
 	}
 	m, err := snapshot.ReadManifest(ctx, chain, n)
 	switch {
 	case errors.Is(err, tidemill.ErrNotFound):
-		return nil, cannot("the manifest of snapshot %d of job %s was collected, and with it the schedule of its rounds; a savepoint before it would have kept them", n, job)
+		return nil, notRebuildablef("the manifest of snapshot %d of job %s was collected, and with it the schedule of its rounds; a savepoint before it would have kept them", n, job)
 	case errors.Is(err, tidemill.ErrCorrupt):
-		return nil, cannot("the manifest of snapshot %d of job %s is damaged: %v", n, job, err)
+		return nil, notRebuildablef("the manifest of snapshot %d of job %s is damaged: %v", n, job, err)
 	case err != nil:
 		return nil, err
 	case m.Fence != nil || m.Lineage != lineage:
-		return nil, cannot("snapshot %d of job %s does not belong to the version's lineage, %s", n, job, lineage)
+		return nil, notRebuildablef("snapshot %d of job %s does not belong to the version's lineage, %s", n, job, lineage)
 	}
 	return m, nil
 }
 
-// path is the training to replay: a base snapshot to restore, and the later manifests up to the version's, oldest
+// snapshotRange is the training to replay: a base snapshot to restore, and the later manifests up to the version's, oldest
 // first. base is nil if the replay starts from the initial state.
-type path struct {
+type snapshotRange struct {
 	base      *snapshot.Manifest
 	manifests []*snapshot.Manifest
 	order     *order.Queue // recorded order of the rows to replay; nil if the job has no lanes
 }
 
-func (p *path) last() *snapshot.Manifest { return p.manifests[len(p.manifests)-1] }
+func (p *snapshotRange) last() *snapshot.Manifest { return p.manifests[len(p.manifests)-1] }
 
 // findPath follows parent links from the version's snapshot back to snapshot number since, or to the nearest complete
 // snapshot.
-func findPath(ctx context.Context, b *blob.Bucket, last *snapshot.Manifest, since int64) (*path, error) {
+func findPath(ctx context.Context, b *blob.Bucket, last *snapshot.Manifest, since int64) (*snapshotRange, error) {
 	if since >= last.Number {
-		return nil, cannot("snapshot %d does not lie before the version's, %d", since, last.Number)
+		return nil, notRebuildablef("snapshot %d does not lie before the version's, %d", since, last.Number)
 	}
-	p := &path{}
+	p := &snapshotRange{}
 	for m := last; ; {
 		if m.Profile != last.Profile {
-			return nil, cannot("the numeric profile changed during training: snapshot %d was trained with %s, and the version with %s; start from a later snapshot", m.Number, m.Profile, last.Profile)
+			return nil, notRebuildablef("the numeric profile changed during training: snapshot %d was trained with %s, and the version with %s; start from a later snapshot", m.Number, m.Profile, last.Profile)
 		}
 		p.manifests = slices.Insert(p.manifests, 0, m)
 		if m.Parent == 0 {
 			if m.Ancestor != nil {
-				return nil, cannot("the version was made from the first snapshot of a warm start, which was converted, not trained")
+				return nil, notRebuildablef("the version was made from the first snapshot of a warm start, which was converted, not trained")
 			}
 			if since > 0 {
-				return nil, cannot("snapshot %d is not an ancestor of the version", since)
+				return nil, notRebuildablef("snapshot %d is not an ancestor of the version", since)
 			}
 			return p, nil
 		}
@@ -233,7 +235,7 @@ func findPath(ctx context.Context, b *blob.Bucket, last *snapshot.Manifest, sinc
 		converted := parent.Parent == 0 && parent.Ancestor != nil // a snapshot converted from another one counts as the job's beginning
 		switch {
 		case since > parent.Number:
-			return nil, cannot("snapshot %d is not an ancestor of the version", since)
+			return nil, notRebuildablef("snapshot %d is not an ancestor of the version", since)
 		case since == parent.Number || since == Nearest || converted:
 			ok, missing, err := isComplete(ctx, b, parent)
 			if err != nil {
@@ -244,7 +246,7 @@ func findPath(ctx context.Context, b *blob.Bucket, last *snapshot.Manifest, sinc
 				return p, nil
 			}
 			if since == parent.Number || converted {
-				return nil, cannot("snapshot %d is not whole any more: %s was collected", parent.Number, missing)
+				return nil, notRebuildablef("snapshot %d is not whole any more: %s was collected", parent.Number, missing)
 			}
 		}
 		m = parent
@@ -274,9 +276,9 @@ func isComplete(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (ok b
 }
 
 // checkStream verifies that the topics still hold all rows to be replayed.
-func checkStream(ctx context.Context, s source.Stream, p *path) error {
+func checkStream(ctx context.Context, s source.Stream, p *snapshotRange) error {
 	last := p.last()
-	from, err := p.offsets()
+	from, err := p.readOffsets()
 	if err != nil {
 		return err
 	}
@@ -288,7 +290,7 @@ func checkStream(ctx context.Context, s source.Stream, p *path) error {
 		}
 		info, known := topics[o.Topic]
 		if !known {
-			if info, err = describe(ctx, s, &last.Spec.Stream, o.Topic); err != nil {
+			if info, err = topicInfo(ctx, s, &last.Spec.Stream, o.Topic); err != nil {
 				return err
 			}
 			topics[o.Topic] = info
@@ -299,23 +301,23 @@ func checkStream(ctx context.Context, s source.Stream, p *path) error {
 		}
 		switch q := o.Partition; {
 		case info.Identity != identity:
-			return cannot("topic %q was made again after the version was trained, so its rows differ", o.Topic)
+			return notRebuildablef("topic %q was made again after the version was trained, so its rows differ", o.Topic)
 		case q >= info.Partitions:
-			return cannot("the job read partition %d of topic %q, which has only %d partitions", q, o.Topic, info.Partitions)
+			return notRebuildablef("the job read partition %d of topic %q, which has only %d partitions", q, o.Topic, info.Partitions)
 		case at == last.Cut[i]: // no rows of this partition are replayed
 		case at < info.First[q]:
-			return cannot("the stream no longer holds the rows: those of partition %d at offsets %d to %d were dropped", i, at, min(info.First[q], last.Cut[i])-1)
+			return notRebuildablef("the stream no longer holds the rows: those of partition %d at offsets %d to %d were dropped", i, at, min(info.First[q], last.Cut[i])-1)
 		case last.Cut[i] > info.Next[q]:
-			return cannot("partition %d ends at offset %d, before the version's %d: rows were lost", i, info.Next[q], last.Cut[i])
+			return notRebuildablef("partition %d ends at offset %d, before the version's %d: rows were lost", i, info.Next[q], last.Cut[i])
 		}
 	}
 	return nil
 }
 
-func describe(ctx context.Context, s source.Stream, spec *tidemill.StreamSpec, name string) (source.Info, error) {
+func topicInfo(ctx context.Context, s source.Stream, spec *tidemill.StreamSpec, name string) (source.Info, error) {
 	topic, err := source.OpenLog(ctx, s, spec, name)
 	if errors.Is(err, tidemill.ErrNotFound) {
-		return source.Info{}, cannot("topic %q does not exist any more", name)
+		return source.Info{}, notRebuildablef("topic %q does not exist any more", name)
 	}
 	if err != nil {
 		return source.Info{}, err
@@ -324,22 +326,22 @@ func describe(ctx context.Context, s source.Stream, spec *tidemill.StreamSpec, n
 	return topic.Info(ctx)
 }
 
-// start returns the offset from which to train each lane or partition (see order.Parts), with as many entries as the
+// trainingStartOffsets returns the offset from which to train each lane or partition (see order.PartMap), with as many entries as the
 // last snapshot has. It verifies that the recorded schedule leads from there to that snapshot's offsets without a gap.
-func (p *path) start() (tidemill.Cut, error) {
-	from, round := p.begin(), int64(0)
+func (p *snapshotRange) trainingStartOffsets() (tidemill.Cut, error) {
+	from, round := p.startCut(), int64(0)
 	if p.base != nil {
 		round = p.base.Round
 	}
 	end := order.Start(assignmentAt(p.last()))
 	if len(p.last().Lanes) > 0 {
-		from = order.Start(p.assignment())
+		from = order.Start(p.startAssignment())
 	}
 	at := from.Clone()
 	for _, m := range p.manifests {
 		for _, run := range m.Schedule {
 			if run.Round != round+1 {
-				return nil, cannot("the schedule of snapshot %d continues with round %d after round %d", m.Number, run.Round, round)
+				return nil, notRebuildablef("the schedule of snapshot %d continues with round %d after round %d", m.Number, run.Round, round)
 			}
 			round += run.Rounds
 			for _, s := range run.Steps {
@@ -347,26 +349,26 @@ func (p *path) start() (tidemill.Cut, error) {
 					from, at = append(from, s.First), append(at, s.First)
 				}
 				if s.First != at[s.Partition] || s.Next-s.First != s.Rows*run.Rounds {
-					return nil, cannot("the schedule of snapshot %d continues partition %d at offset %d instead of %d", m.Number, s.Partition, s.First, at[s.Partition])
+					return nil, notRebuildablef("the schedule of snapshot %d continues partition %d at offset %d instead of %d", m.Number, s.Partition, s.First, at[s.Partition])
 				}
 				at[s.Partition] = s.Next
 			}
 		}
 		if round != m.Round {
-			return nil, cannot("the schedule of snapshot %d ends with round %d, but the snapshot is at round %d", m.Number, round, m.Round)
+			return nil, notRebuildablef("the schedule of snapshot %d ends with round %d, but the snapshot is at round %d", m.Number, round, m.Round)
 		}
 	}
 	for i := len(at); i < len(end); i++ {
 		from, at = append(from, end[i]), append(at, end[i])
 	}
 	if !slices.Equal(at, end) {
-		return nil, cannot("the schedule ends at %v, but the version's cut is %v", []int64(at), []int64(end))
+		return nil, notRebuildablef("the schedule ends at %v, but the version's cut is %v", []int64(at), []int64(end))
 	}
 	return from, nil
 }
 
-// size returns the number of rounds and rows to replay.
-func (p *path) size() (rounds, rows int64) {
+// countRoundsAndRows returns the number of rounds and rows to replay.
+func (p *snapshotRange) countRoundsAndRows() (rounds, rows int64) {
 	for _, m := range p.manifests {
 		for _, run := range m.Schedule {
 			rounds += run.Rounds
@@ -387,7 +389,7 @@ func copySnapshot(ctx context.Context, cfg *Config, m *snapshot.Manifest) error 
 	switch {
 	case errors.Is(err, tidemill.ErrDenied):
 	case errors.Is(err, tidemill.ErrNotFound):
-		return cannot("%v", err)
+		return notRebuildablef("%v", err)
 	case err != nil:
 		return err
 	default:
@@ -397,7 +399,7 @@ func copySnapshot(ctx context.Context, cfg *Config, m *snapshot.Manifest) error 
 			}
 		}()
 	}
-	chain, err := snapshot.Snapshots(cfg.Store, m.Job)
+	chain, err := snapshot.ManifestChain(cfg.Store, m.Job)
 	if err != nil {
 		return err
 	}
@@ -410,13 +412,13 @@ func copySnapshot(ctx context.Context, cfg *Config, m *snapshot.Manifest) error 
 	for _, name := range names {
 		if err := snapshot.Copy(ctx, cfg.Scratch, cfg.Store, name); err != nil {
 			if errors.Is(err, tidemill.ErrNotFound) {
-				return cannot("%s was collected during the rebuild", name)
+				return notRebuildablef("%s was collected during the rebuild", name)
 			}
 			return err
 		}
 	}
 	if err := snapshot.Verify(ctx, cfg.Scratch, m); errors.Is(err, tidemill.ErrCorrupt) {
-		return cannot("snapshot %d is damaged, start from an earlier one: %v", m.Number, err)
+		return notRebuildablef("snapshot %d is damaged, start from an earlier one: %v", m.Number, err)
 	} else if err != nil {
 		return err
 	}
@@ -436,7 +438,7 @@ func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, m
 		if r.Rebuilt != r.Digest {
 			what = "a different digest"
 		}
-		return cannot("the version's files were collected and cannot be compared; the retrained state has %s", what)
+		return notRebuildablef("the version's files were collected and cannot be compared; the retrained state has %s", what)
 	}
 	if err != nil {
 		return err
@@ -471,7 +473,7 @@ func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, m
 			got = slices.Delete(got, i, i+1)
 		}
 		f.Same = f.SHA256 == f.Rebuilt
-		if tolerance := predict.Tolerance(&files.Spec); !f.Same && f.Kind == snapshot.KindExpected && near(stored.Probes.Expected, files.Probes.Expected, tolerance) {
+		if tolerance := predict.ProbeTolerance(&files.Spec); !f.Same && f.Kind == snapshot.KindExpected && withinTolerance(stored.Probes.Expected, files.Probes.Expected, tolerance) {
 			// The expected predictions for the version's sample rows are not part of the trained state. The
 			// trainer computed them with its own machine's instruction set, so they may differ slightly.
 			f.Same, f.Note = true, fmt.Sprintf("predictions for the probe rows agree within %g", tolerance)
@@ -512,8 +514,8 @@ func wholeBlobs(ctx context.Context, cfg *Config, stored *snapshot.VersionFiles)
 	return snapshot.VersionBlobs(ctx, cfg.Scratch, whole.Version.Model, whole.Version.Number)
 }
 
-func near(a, b []float32, tolerance float64) bool {
-	return len(a) == len(b) && predict.Distance(a, b) <= tolerance
+func withinTolerance(a, b []float32, tolerance float64) bool {
+	return len(a) == len(b) && predict.MaxRelativeDiff(a, b) <= tolerance
 }
 
 // predictProbes returns a version's predictions for its probe rows.

@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Champions returns the chain of a model's champion records.
-func Champions(b *blob.Bucket, model string) (*snapshot.Chain, error) {
+// ChampionChain returns the chain of a model's champion records.
+func ChampionChain(b *blob.Bucket, model string) (*snapshot.Chain, error) {
 	if err := snapshot.CheckName("model", model); err != nil {
 		return nil, err
 	}
@@ -27,7 +27,7 @@ func AppendChampion(ctx context.Context, c *snapshot.Chain, rec tidemill.Champio
 		return err
 	}
 	if fence := rec.Kind == ChampionFence; rec.Version < 0 || fence != (rec.Version == 0) {
-		return tidemill.Invalid("champion record of kind %q names version %d", "a fence must have version 0, and any other record a positive version", snapshot.Clip(rec.Kind), rec.Version)
+		return tidemill.Invalid("champion record of kind %q names version %d", "a fence must have version 0, and any other record a positive version", snapshot.TruncateText(rec.Kind), rec.Version)
 	}
 	rec.At = rec.At.Round(0).UTC()
 	record, err := snapshot.Seal(&rec)
@@ -69,7 +69,7 @@ func decodeChampion(c *snapshot.Chain, n int64, data []byte) (tidemill.Champion,
 		return tidemill.Champion{}, fmt.Errorf("blob %s: %w", c.Name(n), err)
 	}
 	if rec.Seq != n {
-		return tidemill.Champion{}, snapshot.Corrupt(c.Name(n), "it contains record number %d", rec.Seq)
+		return tidemill.Champion{}, snapshot.CorruptError(c.Name(n), "it contains record number %d", rec.Seq)
 	}
 	return rec, nil
 }
@@ -113,11 +113,11 @@ func Serving(ctx context.Context, b *blob.Bucket, model string) (*tidemill.Champ
 // instead of listing the whole chain. The number is only a hint: the record may no longer exist, for example after the
 // model was deleted or restored.
 func ServingFrom(ctx context.Context, b *blob.Bucket, model string, seen int64) (*tidemill.Champion, error) {
-	c, err := Champions(b, model)
+	c, err := ChampionChain(b, model)
 	if err != nil {
 		return nil, err
 	}
-	c.Saw(seen)
+	c.MarkSeen(seen)
 	last, serves, err := LastChampion(ctx, c)
 	if err != nil && last == 0 {
 		if seen > 0 && errors.Is(err, tidemill.ErrCorrupt) {
@@ -149,9 +149,9 @@ func FormerChampion(ctx context.Context, c *snapshot.Chain, rec *tidemill.Champi
 	return nil, nil
 }
 
-// Crowned returns the newest record that made the given version the champion, or nil if it never served.
-func Crowned(ctx context.Context, b *blob.Bucket, model string, version int64) (*tidemill.Champion, error) {
-	chain, err := Champions(b, model)
+// LastPromotion returns the newest record that made the given version the champion, or nil if it never served.
+func LastPromotion(ctx context.Context, b *blob.Bucket, model string, version int64) (*tidemill.Champion, error) {
+	chain, err := ChampionChain(b, model)
 	if err != nil {
 		return nil, err
 	}

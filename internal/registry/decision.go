@@ -16,19 +16,19 @@ import (
 // wrote a decision at the same time; the caller should read it and decide again. NaN and infinite evidence values are
 // omitted.
 func WriteDecision(ctx context.Context, b *blob.Bucket, d tidemill.Decision) (int64, error) {
-	c, err := decisions(b, d.Model, d.Version)
+	c, err := decisionChain(b, d.Model, d.Version)
 	if err != nil {
 		return 0, err
 	}
 	switch d.Decision {
 	case tidemill.Published, tidemill.Held, tidemill.Rejected, tidemill.Superseded:
 	default:
-		return 0, tidemill.Invalid("decision %q", "decide published, held, rejected or superseded", snapshot.Clip(d.Decision))
+		return 0, tidemill.Invalid("decision %q", "decide published, held, rejected or superseded", snapshot.TruncateText(d.Decision))
 	}
 	d.At = d.At.Round(0).UTC()
 	d.Evidence = slices.Clone(d.Evidence)
 	for i := range d.Evidence {
-		d.Evidence[i].Values = snapshot.Finite(d.Evidence[i].Values)
+		d.Evidence[i].Values = snapshot.WithoutNonFinite(d.Evidence[i].Values)
 	}
 	record, err := snapshot.Seal(&d)
 	if err != nil {
@@ -44,7 +44,7 @@ func WriteDecision(ctx context.Context, b *blob.Bucket, d tidemill.Decision) (in
 // ReadDecision returns the last decision on a version, or tidemill.ErrNotFound when there is
 // none yet.
 func ReadDecision(ctx context.Context, b *blob.Bucket, model string, version int64) (tidemill.Decision, error) {
-	c, err := decisions(b, model, version)
+	c, err := decisionChain(b, model, version)
 	if err != nil {
 		return tidemill.Decision{}, err
 	}
@@ -60,7 +60,7 @@ func ReadDecision(ctx context.Context, b *blob.Bucket, model string, version int
 
 // ReadDecisions returns all decisions on a version, oldest first.
 func ReadDecisions(ctx context.Context, b *blob.Bucket, model string, version int64) ([]tidemill.Decision, error) {
-	c, err := decisions(b, model, version)
+	c, err := decisionChain(b, model, version)
 	if err != nil {
 		return nil, err
 	}
@@ -87,12 +87,12 @@ func decodeDecision(name string, data []byte, model string, version int64) (tide
 		return tidemill.Decision{}, fmt.Errorf("blob %s: %w", name, err)
 	}
 	if d.Model != model || d.Version != version {
-		return tidemill.Decision{}, snapshot.Corrupt(name, "it belongs to version %d of model %q", d.Version, snapshot.Clip(d.Model))
+		return tidemill.Decision{}, snapshot.CorruptError(name, "it belongs to version %d of model %q", d.Version, snapshot.TruncateText(d.Model))
 	}
 	return d, nil
 }
 
-func decisions(b *blob.Bucket, model string, version int64) (*snapshot.Chain, error) {
+func decisionChain(b *blob.Bucket, model string, version int64) (*snapshot.Chain, error) {
 	if _, err := snapshot.VersionPrefix(model, version); err != nil {
 		return nil, err
 	}

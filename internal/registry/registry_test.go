@@ -32,7 +32,7 @@ func must(t testing.TB, err error) {
 func version(number int64) *snapshot.VersionFiles {
 	return &snapshot.VersionFiles{
 		Version: tidemill.Version{Model: "model", Number: number, Job: "job", Snapshot: 1, Created: time.Unix(1, 0).UTC()},
-		Tables:  []snapshot.Frozen{{TableSpec: tidemill.TableSpec{Name: "wide", Dim: 1}, IDs: []uint64{3, 5}, Weights: []float32{1, 2}}},
+		Tables:  []snapshot.VersionTable{{TableSpec: tidemill.TableSpec{Name: "wide", Dim: 1}, IDs: []uint64{3, 5}, Weights: []float32{1, 2}}},
 	}
 }
 
@@ -87,7 +87,7 @@ func TestDecisions(t *testing.T) {
 func TestChampions(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
-	c, err := Champions(b, "m")
+	c, err := ChampionChain(b, "m")
 	must(t, err)
 	if last, serves, err := LastChampion(ctx, c); last != 0 || serves != nil || err != nil {
 		t.Errorf("none yet: %d %v %v", last, serves, err)
@@ -128,7 +128,7 @@ func TestRetirableKeepsWhatIsScored(t *testing.T) {
 			must(t, err)
 		}
 	}
-	champions, err := Champions(b, "model")
+	champions, err := ChampionChain(b, "model")
 	must(t, err)
 	must(t, AppendChampion(ctx, champions, tidemill.Champion{Model: "model", Seq: 1, Version: 11, Anchor: 11, Kind: "takeover"}))
 	if got, err := Retirable(ctx, b, "model", 1, 0); err != nil || !slices.Equal(got, []int64{2, 7, 9, 10}) {
@@ -141,7 +141,7 @@ func TestRetirableKeepsWhatIsScored(t *testing.T) {
 func TestRetirableWhenDamaged(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
-	champions, err := Champions(b, "model")
+	champions, err := ChampionChain(b, "model")
 	must(t, err)
 	for n := int64(1); n <= 9; n++ {
 		must(t, snapshot.WriteVersion(ctx, b, version(n)))
@@ -211,7 +211,7 @@ func TestDamagedRecords(t *testing.T) {
 	defer b.Close()
 	_, err := WriteDecision(ctx, b, tidemill.Decision{Model: "model", Version: 7, Decision: tidemill.Held, Reason: "rows are missing"})
 	must(t, err)
-	champions, err := Champions(b, "model")
+	champions, err := ChampionChain(b, "model")
 	must(t, err)
 	must(t, AppendChampion(ctx, champions, tidemill.Champion{Model: "model", Seq: 1, Version: 7, Kind: "gate"}))
 	read := map[string]func() error{
@@ -250,7 +250,7 @@ func TestGraphs(t *testing.T) {
 	}
 	must(t, RetireVersion(ctx, b, "model", 1, "test", time.Unix(0, 0)))
 	none := func(context.Context) (map[string]bool, error) { return nil, nil }
-	versions := func(ctx context.Context) (map[string]bool, error) { return Graphs(ctx, b) }
+	versions := func(ctx context.Context) (map[string]bool, error) { return GraphsInUse(ctx, b) }
 	if n, err := snapshot.CollectGraphs(ctx, b, none, versions, "test", time.Unix(0, 0)); n != 1 || err != nil {
 		t.Errorf("%d files were collected: %v", n, err)
 	}
@@ -264,7 +264,7 @@ func TestGraphs(t *testing.T) {
 func TestFencesAreNotWalked(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
-	champions, err := Champions(b, "m")
+	champions, err := ChampionChain(b, "m")
 	must(t, err)
 	fence := func(says bool) {
 		t.Helper()
@@ -327,7 +327,7 @@ func TestServingFromAnyHint(t *testing.T) {
 	if got, err := ServingFrom(ctx, b, "model", 3); got != nil || err != nil {
 		t.Errorf("without records: %+v, %v", got, err)
 	}
-	chain, err := Champions(b, "model")
+	chain, err := ChampionChain(b, "model")
 	must(t, err)
 	for n := int64(1); n <= 6; n++ {
 		must(t, AppendChampion(ctx, chain, tidemill.Champion{Model: "model", Seq: n, Version: 10 * n, Kind: ChampionGate}))

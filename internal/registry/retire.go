@@ -70,7 +70,7 @@ func RetireVersion(ctx context.Context, b *blob.Bucket, model string, n int64, b
 	if held, err := b.Exists(ctx, dir+heldName); err != nil || held {
 		return snapshot.StoreError("look for", dir+heldName, err)
 	}
-	if kept, err := labelled(ctx, b, model); err != nil || kept[n] {
+	if kept, err := versionsWithLabel(ctx, b, model); err != nil || kept[n] {
 		return err
 	}
 	var names []string
@@ -140,7 +140,7 @@ func Retirable(ctx context.Context, b *blob.Bucket, model string, keep, older in
 	if err != nil {
 		return nil, err
 	}
-	names, err := labelled(ctx, b, model)
+	names, err := versionsWithLabel(ctx, b, model)
 	if err != nil {
 		return nil, err
 	}
@@ -171,7 +171,7 @@ func Retirable(ctx context.Context, b *blob.Bucket, model string, keep, older in
 // argument older limits the number of previous champions. It also returns the current champion's anchor, the earlier
 // version to which the gate can roll back.
 func lastChampions(ctx context.Context, b *blob.Bucket, model string, older int) (champions []int64, anchor int64, err error) {
-	chain, err := Champions(b, model)
+	chain, err := ChampionChain(b, model)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -204,7 +204,7 @@ func lastChampions(ctx context.Context, b *blob.Bucket, model string, older int)
 // InPlay returns a model's active versions in ascending order: the champion, the version to which the gate can roll
 // back (the anchor), and the later versions that can still be published.
 func InPlay(ctx context.Context, b *blob.Bucket, model string) ([]int64, error) {
-	chain, err := Champions(b, model)
+	chain, err := ChampionChain(b, model)
 	if err != nil {
 		return nil, err
 	}
@@ -235,10 +235,10 @@ func InPlay(ctx context.Context, b *blob.Bucket, model string) ([]int64, error) 
 	return out, nil
 }
 
-// Undecided returns the newest version that awaits a decision, or 0 if there is none. It considers only versions that
+// NewestCandidate returns the newest version that awaits a decision, or 0 if there is none. It considers only versions that
 // the given predicate accepts. A version with the decision "published" is still undecided until a champion record names
 // it.
-func Undecided(ctx context.Context, b *blob.Bucket, model string, counts func(*tidemill.Version) bool) (int64, error) {
+func NewestCandidate(ctx context.Context, b *blob.Bucket, model string, counts func(*tidemill.Version) bool) (int64, error) {
 	numbers, err := ListVersions(ctx, b, model)
 	if err != nil {
 		return 0, err
@@ -259,7 +259,7 @@ func Undecided(ctx context.Context, b *blob.Bucket, model string, counts func(*t
 		case err != nil:
 			return 0, err
 		case d.Decision == tidemill.Published:
-			if c, err := Crowned(ctx, b, model, n); c == nil || err != nil {
+			if c, err := LastPromotion(ctx, b, model, n); c == nil || err != nil {
 				return n, err
 			}
 			return 0, nil // older versions were decided before this one was published

@@ -58,8 +58,8 @@ func VersionsAfter(ctx context.Context, b *blob.Bucket, model string, n int64) (
 	}
 }
 
-// Graphs returns the graph files that the unretired versions of all models refer to.
-func Graphs(ctx context.Context, b *blob.Bucket) (map[string]bool, error) {
+// GraphsInUse returns the graph files that the unretired versions of all models refer to.
+func GraphsInUse(ctx context.Context, b *blob.Bucket) (map[string]bool, error) {
 	used := map[string]bool{}
 	models, err := snapshot.Folders(ctx, b, "models/")
 	if err != nil {

@@ -21,7 +21,7 @@ func Do(ctx context.Context, log *slog.Logger, what string, f func() error) erro
 			return nil
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case Lasts(err):
+		case IsPermanent(err):
 			return err
 		}
 		log.Warn("will try again", "what", what, "err", err)
@@ -43,13 +43,13 @@ func Read(ctx context.Context, log *slog.Logger, what string, f func() error) er
 	return cmp.Or(err, gone)
 }
 
-// Lasts reports whether an error is permanent, so that a retry would fail in the same way.
-func Lasts(err error) bool {
+// IsPermanent reports whether an error is permanent, so that a retry would fail in the same way.
+func IsPermanent(err error) bool {
 	return errors.Is(err, tidemill.ErrExists) || errors.Is(err, tidemill.ErrConflict) ||
 		errors.Is(err, tidemill.ErrInvalid) || errors.Is(err, tidemill.ErrCorrupt)
 }
 
-// Lost reports whether err means that the data to be read is corrupt or missing.
-func Lost(err error) bool {
+// IsDataLoss reports whether err means that the data to be read is corrupt or missing.
+func IsDataLoss(err error) bool {
 	return errors.Is(err, tidemill.ErrCorrupt) || errors.Is(err, tidemill.ErrNotFound)
 }

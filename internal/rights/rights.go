@@ -60,8 +60,8 @@ func (r Right) URI() *url.URL {
 // Set is the rights of one certificate.
 type Set []Right
 
-// Of returns the rights among a certificate's URIs. It skips rights that this program cannot parse.
-func Of(uris []*url.URL) Set {
+// FromURIs returns the rights among a certificate's URIs. It skips rights that this program cannot parse.
+func FromURIs(uris []*url.URL) Set {
 	var s Set
 	for _, u := range uris {
 		if rest, ok := strings.CutPrefix(u.Scheme+"://"+u.Host+u.Path, uriPrefix); ok {
@@ -97,7 +97,7 @@ func (s Set) Check(verb, name string) error {
 	if name == "" {
 		name = "*"
 	}
-	return s.Lacks(fmt.Sprintf("the right %s:%.200s", verb, name))
+	return s.DeniedError(fmt.Sprintf("the right %s:%.200s", verb, name))
 }
 
 // CheckAny returns nil if s has any right with the given verb, whatever its pattern. It is for requests that name no
@@ -106,10 +106,10 @@ func (s Set) CheckAny(verb string) error {
 	if slices.ContainsFunc(s, func(r Right) bool { return r.Verb == verb }) {
 		return nil
 	}
-	return s.Lacks("a right " + verb + ":NAME")
+	return s.DeniedError("a right " + verb + ":NAME")
 }
 
-// Lacks returns the error for a request that needs a right or role that s does not include.
-func (s Set) Lacks(needed string) error {
+// DeniedError returns the error for a request that needs a right or role that s does not include.
+func (s Set) DeniedError(needed string) error {
 	return fmt.Errorf("this needs a certificate with %s, and the caller's has %s; tidemill certs makes one: %w", needed, s, tidemill.ErrDenied)
 }

@@ -19,7 +19,7 @@ func TestRights(t *testing.T) {
 		}
 		uris = append(uris, u)
 	}
-	s := Of(uris)
+	s := FromURIs(uris)
 	if s.String() != "produce:shop-*, manage:shop-*, train:clicks" || s[0].URI().String() != uris[0].String() {
 		t.Fatalf("rights %v, the first as %v", s, s[0].URI())
 	}

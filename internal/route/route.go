@@ -59,7 +59,7 @@ func specOf(p *tidemill.PipeStep) *tidemill.Spec {
 
 func (r *Route) add(p *tidemill.PipeStep) (err error) {
 	st, s, all := stage{PipeStep: p}, specOf(p), r.schema
-	if st.computed, err = expr.Of(s, all); err != nil {
+	if st.computed, err = expr.CompileSpec(s, all); err != nil {
 		return err
 	}
 	if p.Dedup.Column != "" {
@@ -67,14 +67,14 @@ func (r *Route) add(p *tidemill.PipeStep) (err error) {
 		if st.ids, err = windowed.CompileIDs(*s, p.Dedup, withPartition, partitionColumn); err != nil {
 			return err
 		}
-		r.reach += st.ids.Longest()
+		r.reach += st.ids.MaxLookback()
 	}
 	if s.Remembers() {
 		if st.windows, err = windowed.Compile(s, all, nil); err != nil {
 			return err
 		}
 		all = st.windows.Schema()
-		r.reach += st.windows.Longest()
+		r.reach += st.windows.MaxLookback()
 	}
 	st.names = slices.Sorted(maps.Keys(p.Copies))
 	var fields []arrow.Field
@@ -98,12 +98,12 @@ func (r *Route) add(p *tidemill.PipeStep) (err error) {
 // Schema returns the schema of the rows that Run.Apply returns.
 func (r *Route) Schema() *arrow.Schema { return r.schema }
 
-// Reach returns how far the pipes look back in event time, for their own windows and to find repeats.
-func (r *Route) Reach() time.Duration { return r.reach }
+// Lookback returns how far the pipes look back in event time, for their own windows and to find repeats.
+func (r *Route) Lookback() time.Duration { return r.reach }
 
-// Clock returns the reader of the event times in the first pipe's input, which has the given schema. t is the job's
+// EventTimeReader returns the reader of the event times in the first pipe's input, which has the given schema. t is the job's
 // time setting. The result is nil if the input has no known time column.
-func (r *Route) Clock(t tidemill.TimeSpec, schema *arrow.Schema) *feature.Clock {
+func (r *Route) EventTimeReader(t tidemill.TimeSpec, schema *arrow.Schema) *feature.Clock {
 	for i := range slices.Backward(r.stages) {
 		t.Column = r.stages[i].Copies[t.Column]
 	}
@@ -112,7 +112,7 @@ func (r *Route) Clock(t tidemill.TimeSpec, schema *arrow.Schema) *feature.Clock 
 		s = specOf(r.stages[0].PipeStep)
 		s.Time.Zone = cmp.Or(s.Time.Zone, t.Zone)
 	}
-	if !feature.Extend(s, schema).HasField(s.Time.Column) {
+	if !feature.ExtendSchema(s, schema).HasField(s.Time.Column) {
 		return nil
 	}
 	return feature.NewClock(s, schema)
@@ -121,26 +121,26 @@ func (r *Route) Clock(t tidemill.TimeSpec, schema *arrow.Schema) *feature.Clock 
 // A Run applies a Route to the rows of a topic, in their order. It belongs to one goroutine.
 type Run struct {
 	route  *Route
-	states []state
+	states []stageState
 }
 
-// state holds what a stage remembers of earlier rows.
-type state struct {
-	maker        *expr.Maker
+// stageState holds what a stage remembers of earlier rows.
+type stageState struct {
+	maker        *expr.ColumnEvaluator
 	ids, windows *windowed.Pages
 }
 
 // Start returns a Run that has seen no rows.
 func (r *Route) Start() *Run {
-	run := &Run{route: r, states: make([]state, len(r.stages))}
+	run := &Run{route: r, states: make([]stageState, len(r.stages))}
 	for i := range r.stages {
 		st, of := &run.states[i], &r.stages[i]
 		st.maker = of.computed.NewMaker()
 		if of.ids != nil {
-			st.ids = of.ids.Pages()
+			st.ids = of.ids.NewPages()
 		}
 		if of.windows != nil {
-			st.windows = of.windows.Pages()
+			st.windows = of.windows.NewPages()
 		}
 	}
 	return run
@@ -179,10 +179,10 @@ func (b *batch) drop(bad []feature.BadRow) {
 		b.partitions[row.Row] = -1
 	}
 	b.partitions = slices.DeleteFunc(b.partitions, func(p int64) bool { return p < 0 })
-	b.set(feature.Drop(b.rows, bad))
+	b.set(feature.DropRows(b.rows, bad))
 }
 
-func (s *stage) apply(st *state, b *batch) error {
+func (s *stage) apply(st *stageState, b *batch) error {
 	if s.ids != nil {
 		if err := s.dropRepeats(st.ids, b); err != nil {
 			return err
@@ -191,7 +191,7 @@ func (s *stage) apply(st *state, b *batch) error {
 	if err := s.computed.Needs(b.rows.Schema()); err != nil {
 		return err
 	}
-	b.drop(feature.ExcludedBy(st.maker, nil, b.rows))
+	b.drop(feature.AppendExcludedRows(st.maker, nil, b.rows))
 	var (
 		columns []arrow.Array
 		fields  []arrow.Field
@@ -206,7 +206,7 @@ func (s *stage) apply(st *state, b *batch) error {
 		if err != nil {
 			return err
 		}
-		for i, name := range s.windows.Made() {
+		for i, name := range s.windows.OutputColumnNames() {
 			add(name, made[i])
 		}
 	}
@@ -215,7 +215,7 @@ func (s *stage) apply(st *state, b *batch) error {
 		a.Retain()
 		add(s.names[i], a)
 	}
-	made, _, err := st.maker.Made(b.rows)
+	made, _, err := st.maker.EvalAll(b.rows)
 	if err != nil {
 		return err
 	}
@@ -245,7 +245,7 @@ func (s *stage) dropRepeats(pages *windowed.Pages, b *batch) error {
 		return err
 	}
 	defer counted.Release()
-	b.drop(feature.Repeats(counted))
-	pages.ExpireBefore(s.ids.Longest())
+	b.drop(feature.DuplicateRows(counted))
+	pages.ExpireBefore(s.ids.MaxLookback())
 	return nil
 }

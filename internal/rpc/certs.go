@@ -96,7 +96,7 @@ func MakeCerts(cfg CertConfig) ([]Certificate, error) {
 	if cfg.Life < 0 {
 		return nil, tidemill.Invalid("certificates valid for %v", "give a day or more", cfg.Life)
 	}
-	wanted, err := cfg.wanted()
+	wanted, err := cfg.certsToIssue()
 	if err != nil {
 		return nil, err
 	}
@@ -130,8 +130,8 @@ func MakeCerts(cfg CertConfig) ([]Certificate, error) {
 	return made, nil
 }
 
-// wanted validates the configuration and lists the certificates to create.
-func (cfg CertConfig) wanted() ([]Certificate, error) {
+// certsToIssue validates the configuration and lists the certificates to create.
+func (cfg CertConfig) certsToIssue() ([]Certificate, error) {
 	hosts := []string{"localhost", "127.0.0.1", "::1"}
 	for _, h := range cfg.Hosts {
 		if h == "" || strings.ContainsAny(h, " /") || net.ParseIP(h) == nil && strings.Contains(h, ":") {
@@ -207,14 +207,14 @@ func makeCA(cfg CertConfig) (*x509.Certificate, crypto.Signer, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	now, number := cfg.Now(), serial()
+	now, number := cfg.Now(), newSerialNumber()
 	t := &x509.Certificate{
 		SerialNumber: number, Subject: pkix.Name{CommonName: "Tidemill development CA " + hex.EncodeToString(number.Bytes()[:4])},
 		NotBefore: now.Add(-backdate), NotAfter: now.Add(max(caLife, cfg.Life)),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
-	der, err := write(cfg.Dir, "ca", t, t, key, key)
+	der, err := signAndWriteCert(cfg.Dir, "ca", t, t, key, key)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -249,7 +249,7 @@ func loadCA(dir string) (*x509.Certificate, crypto.Signer, error) {
 func (cfg CertConfig) issue(c Certificate, ca *x509.Certificate, caKey crypto.Signer) (time.Time, error) {
 	now := cfg.Now()
 	if now.After(ca.NotAfter) {
-		return time.Time{}, tidemill.Invalid("the authority in ca.pem expired on %s", "use another directory for a new one", day(ca.NotAfter))
+		return time.Time{}, tidemill.Invalid("the authority in ca.pem expired on %s", "use another directory for a new one", formatTime(ca.NotAfter))
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -260,7 +260,7 @@ func (cfg CertConfig) issue(c Certificate, ca *x509.Certificate, caKey crypto.Si
 		until = ca.NotAfter
 	}
 	t := &x509.Certificate{
-		SerialNumber: serial(), Subject: pkix.Name{CommonName: "tidemill " + c.Name},
+		SerialNumber: newSerialNumber(), Subject: pkix.Name{CommonName: "tidemill " + c.Name},
 		NotBefore: now.Add(-backdate), NotAfter: until,
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
@@ -286,20 +286,20 @@ func (cfg CertConfig) issue(c Certificate, ca *x509.Certificate, caKey crypto.Si
 			t.DNSNames = append(t.DNSNames, h)
 		}
 	}
-	_, err = write(cfg.Dir, c.Name, t, ca, key, caKey)
+	_, err = signAndWriteCert(cfg.Dir, c.Name, t, ca, key, caKey)
 	return t.NotAfter.Truncate(time.Second), err
 }
 
-func serial() *big.Int {
+func newSerialNumber() *big.Int {
 	var b [16]byte
 	rand.Read(b[:])         // rand.Read never fails
 	b[0] = b[0]&0x7f | 0x40 // make the number positive and always 16 bytes long
 	return new(big.Int).SetBytes(b[:])
 }
 
-// write signs cert and writes it together with its key. The key is written first, so that every certificate file has a
+// signAndWriteCert signs cert and writes it together with its key. The key is written first, so that every certificate file has a
 // key.
-func write(dir, name string, cert, ca *x509.Certificate, key, caKey crypto.Signer) ([]byte, error) {
+func signAndWriteCert(dir, name string, cert, ca *x509.Certificate, key, caKey crypto.Signer) ([]byte, error) {
 	der, err := x509.CreateCertificate(rand.Reader, cert, ca, key.Public(), caKey)
 	if err != nil {
 		return nil, fmt.Errorf("certificate %s: %w: %w", name, tidemill.ErrInvalid, err)
@@ -308,13 +308,13 @@ func write(dir, name string, cert, ca *x509.Certificate, key, caKey crypto.Signe
 	if err != nil {
 		return nil, fmt.Errorf("key of %s: %w", name, err)
 	}
-	if err := create(filepath.Join(dir, name+"-key.pem"), "PRIVATE KEY", keyDER, 0o600); err != nil {
+	if err := createPEMFile(filepath.Join(dir, name+"-key.pem"), "PRIVATE KEY", keyDER, 0o600); err != nil {
 		return nil, err
 	}
-	return der, create(filepath.Join(dir, name+".pem"), "CERTIFICATE", der, 0o644)
+	return der, createPEMFile(filepath.Join(dir, name+".pem"), "CERTIFICATE", der, 0o644)
 }
 
-func create(path, kind string, der []byte, mode os.FileMode) error {
+func createPEMFile(path, kind string, der []byte, mode os.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		if errors.Is(err, fs.ErrExist) {
@@ -334,4 +334,4 @@ func errFileExists(name string) error {
 	return fmt.Errorf("%s is already there and is not overwritten; use another directory or name: %w", name, tidemill.ErrExists)
 }
 
-func day(t time.Time) string { return timetext.Format(t) }
+func formatTime(t time.Time) string { return timetext.Format(t) }

@@ -93,7 +93,7 @@ type clientInterceptor struct {
 func (r *clientInterceptor) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	start := time.Now()
 	err := invoke(withProtocols(ctx, r.protocols), method, req, reply, cc, opts...)
-	r.count(method, start, err)
+	r.recordMetrics(method, start, err)
 	return FromStatus(err)
 }
 
@@ -101,13 +101,13 @@ func (r *clientInterceptor) stream(ctx context.Context, desc *grpc.StreamDesc, c
 	start := time.Now()
 	cs, err := streamer(withProtocols(ctx, r.protocols), desc, cc, method, opts...)
 	if err != nil {
-		r.count(method, start, err)
+		r.recordMetrics(method, start, err)
 		return nil, FromStatus(err)
 	}
-	return &readingStream{ClientStream: cs, ended: func(err error) { r.count(method, start, err) }, single: !desc.ServerStreams}, nil
+	return &readingStream{ClientStream: cs, ended: func(err error) { r.recordMetrics(method, start, err) }, single: !desc.ServerStreams}, nil
 }
 
-func (r *clientInterceptor) count(method string, start time.Time, err error) {
+func (r *clientInterceptor) recordMetrics(method string, start time.Time, err error) {
 	if r.metrics == nil {
 		return
 	}

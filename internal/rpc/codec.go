@@ -13,10 +13,10 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Lent is an outgoing message whose long byte fields gRPC reads in place, without copying. The sender must not modify
+// ZeroCopyOutgoing is an outgoing message whose long byte fields gRPC reads in place, without copying. The sender must not modify
 // them until Done is called. Done is called at most once, from any goroutine. If the call fails, Done may never be
 // called, and the memory is left to the garbage collector.
-type Lent struct {
+type ZeroCopyOutgoing struct {
 	Message pb.Message
 	Done    func()
 }
@@ -24,25 +24,25 @@ type Lent struct {
 // Encoded is an outgoing message that is already encoded.
 type Encoded []byte
 
-// Held is the destination for an incoming message that is decoded without copying. The message's byte fields may point
+// ZeroCopyIncoming is the destination for an incoming message that is decoded without copying. The message's byte fields may point
 // into the receive buffer, and are valid until Free is called.
-type Held struct {
+type ZeroCopyIncoming struct {
 	Message pb.Message
 	in      mem.Buffer
 }
 
 // Free releases the receive buffer. The message's byte fields must not be read afterwards. It is safe to call on an
 // empty Held.
-func (h *Held) Free() {
+func (h *ZeroCopyIncoming) Free() {
 	if h.in != nil {
 		h.in.Free()
 		h.in = nil
 	}
 }
 
-// Received receives a message's raw bytes, for callers that decode it themselves. Data points into the receive buffer,
+// RawIncoming receives a message's raw bytes, for callers that decode it themselves. Data points into the receive buffer,
 // and is valid until Free is called.
-type Received struct {
+type RawIncoming struct {
 	Data []byte
 	// As is the message type into which the caller may decode Data. It is used to estimate the memory for decoding. Nil
 	// means that decoding needs no extra memory.
@@ -50,15 +50,15 @@ type Received struct {
 	in mem.Buffer
 }
 
-// Free releases the receive buffer. It is safe to call on an empty Received.
-func (r *Received) Free() {
+// Free releases the receive buffer. It is safe to call on an empty RawIncoming.
+func (r *RawIncoming) Free() {
 	if r.in != nil {
 		r.in.Free()
 		r.in, r.Data = nil, nil
 	}
 }
 
-// codec is gRPC's protobuf codec, extended by Lent, Encoded, Held and Received, which are ordinary messages on the
+// codec is gRPC's protobuf codec, extended by ZeroCopyOutgoing, Encoded, Held and RawIncoming, which are ordinary messages on the
 // wire. These types avoid the extra copy that gRPC's own codec makes on each side, and an allocation on one side.
 type codec struct{ encoding.CodecV2 }
 
@@ -69,38 +69,38 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	if b, ok := v.(Encoded); ok {
 		return mem.BufferSlice{mem.SliceBuffer(b)}, nil
 	}
-	l, ok := v.(*Lent)
+	l, ok := v.(*ZeroCopyOutgoing)
 	if !ok {
 		return c.CodecV2.Marshal(v)
 	}
-	p := &parts{done: l.Done}
+	p := &zeroCopyEncoder{done: l.Done}
 	p.left.Store(1)
 	err := p.message(l.Message.ProtoReflect())
-	p.cut()
+	p.flushBuffer()
 	p.Put(nil)
 	return p.out, err
 }
 
 // Unmarshal implements encoding.CodecV2.
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
-	if s, ok := v.(*sized); ok {
+	if s, ok := v.(*meteredMessage); ok {
 		v = s.message
 		if s.bytes = int64(data.Len()); s.bytes > SmallBody {
 			in := data.MaterializeToBuffer(bufferPool)
 			defer in.Free()
 			data = mem.BufferSlice{in}
-			if d := descriptorOf(v); d != nil && !s.grow(unpacked(d, in.ReadOnlyData(), 0)) {
+			if d := descriptorOf(v); d != nil && !s.reserveBytes(estimateDecodedSize(d, in.ReadOnlyData(), 0)) {
 				return nil // the memory limit is exceeded, so skip decoding; reading.receive returns the error that is recorded in s
 			}
 		}
 	}
-	if r, ok := v.(*Received); ok {
+	if r, ok := v.(*RawIncoming); ok {
 		r.Free()
 		r.in = data.MaterializeToBuffer(bufferPool)
 		r.Data = r.in.ReadOnlyData()
 		return nil
 	}
-	h, ok := v.(*Held)
+	h, ok := v.(*ZeroCopyIncoming)
 	if !ok {
 		return c.CodecV2.Unmarshal(data, v)
 	}
@@ -110,16 +110,16 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	}
 	pb.Reset(h.Message)
 	h.in = data.MaterializeToBuffer(bufferPool)
-	return alias(h.Message.ProtoReflect(), h.in.ReadOnlyData())
+	return unmarshalZeroCopy(h.Message.ProtoReflect(), h.in.ReadOnlyData())
 }
 
 // lentBytes is the minimum length of a field that is read in place. Copying a shorter field is cheaper than tracking
 // it.
 const lentBytes = 4 << 10
 
-// parts holds the buffers that make up an encoded Lent message. It also acts as their mem.BufferPool, so that it can
+// zeroCopyEncoder holds the buffers that make up an encoded ZeroCopyOutgoing message. It also acts as their mem.BufferPool, so that it can
 // detect when gRPC has released all of them.
-type parts struct {
+type zeroCopyEncoder struct {
 	out  mem.BufferSlice
 	buf  []byte // encoded bytes that still have to be appended to the output as a buffer
 	left atomic.Int32
@@ -127,35 +127,35 @@ type parts struct {
 }
 
 // Get implements mem.BufferPool. It is never called.
-func (p *parts) Get(n int) *[]byte { b := make([]byte, n); return &b }
+func (p *zeroCopyEncoder) Get(n int) *[]byte { b := make([]byte, n); return &b }
 
 // Put implements mem.BufferPool.
-func (p *parts) Put(*[]byte) {
+func (p *zeroCopyEncoder) Put(*[]byte) {
 	if p.left.Add(-1) == 0 && p.done != nil {
 		p.done()
 	}
 }
 
-func (p *parts) cut() {
+func (p *zeroCopyEncoder) flushBuffer() {
 	if len(p.buf) > 0 {
 		p.out = append(p.out, mem.SliceBuffer(p.buf))
 		p.buf = nil
 	}
 }
 
-func (p *parts) bytes(n protowire.Number, b []byte) {
+func (p *zeroCopyEncoder) bytes(n protowire.Number, b []byte) {
 	p.buf = protowire.AppendTag(p.buf, n, protowire.BytesType)
 	p.buf = protowire.AppendVarint(p.buf, uint64(len(b)))
 	if len(b) < lentBytes {
 		p.buf = append(p.buf, b...)
 		return
 	}
-	p.cut()
+	p.flushBuffer()
 	p.left.Add(1)
 	p.out = append(p.out, mem.NewBuffer(&b, p))
 }
 
-func (p *parts) nested(n protowire.Number, m protoreflect.Message) error {
+func (p *zeroCopyEncoder) nested(n protowire.Number, m protoreflect.Message) error {
 	p.buf = protowire.AppendTag(p.buf, n, protowire.BytesType)
 	p.buf = protowire.AppendVarint(p.buf, uint64(pb.Size(m.Interface())))
 	return p.message(m)
@@ -163,12 +163,12 @@ func (p *parts) nested(n protowire.Number, m protoreflect.Message) error {
 
 // message encodes m. It handles byte fields and nested messages itself, and leaves all other fields to the protobuf
 // library.
-func (p *parts) message(m protoreflect.Message) (err error) {
+func (p *zeroCopyEncoder) message(m protoreflect.Message) (err error) {
 	rest := m.New()
 	few := false
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
-		case f.IsMap(), !lends(f):
+		case f.IsMap(), !mayContainBytes(f):
 			rest.Set(f, v)
 			few = true
 		case f.IsList():
@@ -187,7 +187,7 @@ func (p *parts) message(m protoreflect.Message) (err error) {
 	return err
 }
 
-func (p *parts) field(f protoreflect.FieldDescriptor, v protoreflect.Value) error {
+func (p *zeroCopyEncoder) field(f protoreflect.FieldDescriptor, v protoreflect.Value) error {
 	if f.Kind() == protoreflect.BytesKind {
 		p.bytes(f.Number(), v.Bytes())
 		return nil
@@ -195,8 +195,8 @@ func (p *parts) field(f protoreflect.FieldDescriptor, v protoreflect.Value) erro
 	return p.nested(f.Number(), v.Message())
 }
 
-// alias merges the encoded message b into m, like proto.Unmarshal, except that byte fields point into b.
-func alias(m protoreflect.Message, b []byte) error {
+// unmarshalZeroCopy merges the encoded message b into m, like proto.Unmarshal, except that byte fields point into b.
+func unmarshalZeroCopy(m protoreflect.Message, b []byte) error {
 	var rest []byte // encoded fields that are copied as usual and not yet merged into m
 	merge := func() error {
 		defer func() { rest = rest[:0] }()
@@ -211,7 +211,7 @@ func alias(m protoreflect.Message, b []byte) error {
 		field := b[:n]
 		b = b[n:]
 		f := fields.ByNumber(num)
-		if f == nil || kind != protowire.BytesType || f.IsMap() || !lends(f) {
+		if f == nil || kind != protowire.BytesType || f.IsMap() || !mayContainBytes(f) {
 			rest = append(rest, field...)
 			if f != nil && f.ContainingOneof() != nil { // merge now to preserve order, because the last field of a oneof wins
 				if err := merge(); err != nil {
@@ -230,9 +230,9 @@ func alias(m protoreflect.Message, b []byte) error {
 		case inBytes:
 			m.Set(f, protoreflect.ValueOfBytes(value))
 		case f.IsList():
-			err = alias(m.Mutable(f).List().AppendMutable().Message(), value)
+			err = unmarshalZeroCopy(m.Mutable(f).List().AppendMutable().Message(), value)
 		default:
-			err = alias(m.Mutable(f).Message(), value)
+			err = unmarshalZeroCopy(m.Mutable(f).Message(), value)
 		}
 		if err != nil {
 			return err
@@ -244,7 +244,7 @@ func alias(m protoreflect.Message, b []byte) error {
 	return merge()
 }
 
-// lends reports whether f is a byte field, or a message that may contain one.
-func lends(f protoreflect.FieldDescriptor) bool {
+// mayContainBytes reports whether f is a byte field, or a message that may contain one.
+func mayContainBytes(f protoreflect.FieldDescriptor) bool {
 	return f.Kind() == protoreflect.BytesKind || f.Kind() == protoreflect.MessageKind
 }

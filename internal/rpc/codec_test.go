@@ -64,7 +64,7 @@ func TestCodec(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := anyMessage(t)
 		done := 0
-		sent, err := c.Marshal(&Lent{Message: m, Done: func() { done++ }})
+		sent, err := c.Marshal(&ZeroCopyOutgoing{Message: m, Done: func() { done++ }})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -80,7 +80,7 @@ func TestCodec(t *testing.T) {
 		if err := proto.Unmarshal(wire, plain); err != nil || !proto.Equal(plain, m) {
 			t.Fatalf("sent %v, and it arrived as %v: %v", m, plain, err)
 		}
-		held := &Held{Message: m.ProtoReflect().New().Interface()}
+		held := &ZeroCopyIncoming{Message: m.ProtoReflect().New().Interface()}
 		for range 2 { // the second pass checks that a reused Held drops its previous content
 			in := frames(wire, rapid.IntRange(1, 5000).Draw(t, "frame"))
 			err := c.Unmarshal(in, held)
@@ -111,7 +111,7 @@ func FuzzHeld(f *testing.F) {
 		for _, m := range []proto.Message{new(pspb.PushRequest), new(pspb.PullReply), new(storepb.PutRequest)} {
 			want := proto.Unmarshal(b, m)
 			held := m.ProtoReflect().New()
-			got := alias(held, b)
+			got := unmarshalZeroCopy(held, b)
 			if (want == nil) != (got == nil) {
 				t.Fatalf("%T: %v, and of gRPC's codec %v", m, got, want)
 			}
@@ -131,7 +131,7 @@ type echo struct {
 
 func (e *echo) Put(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb.PutReply]) error {
 	req := new(storepb.PutRequest)
-	in := Held{Message: req}
+	in := ZeroCopyIncoming{Message: req}
 	defer in.Free()
 	for stream.RecvMsg(&in) == nil {
 		e.got.Write(req.GetChunk())
@@ -139,7 +139,7 @@ func (e *echo) Put(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb
 	return stream.SendAndClose(&storepb.PutReply{})
 }
 
-// Over a real connection, the memory of a Lent message may be overwritten as soon as Done is called, and the original
+// Over a real connection, the memory of a ZeroCopyOutgoing message may be overwritten as soon as Done is called, and the original
 // content still arrives.
 func TestLentOverConnection(t *testing.T) {
 	e := new(echo)
@@ -164,7 +164,7 @@ func TestLentOverConnection(t *testing.T) {
 			b[k] = byte(i + k)
 		}
 		want = append(want, b...)
-		if err := stream.SendMsg(&Lent{Message: &storepb.PutRequest{Part: &storepb.PutRequest_Chunk{Chunk: b}}, Done: func() { free <- b }}); err != nil {
+		if err := stream.SendMsg(&ZeroCopyOutgoing{Message: &storepb.PutRequest{Part: &storepb.PutRequest_Chunk{Chunk: b}}, Done: func() { free <- b }}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -74,7 +74,7 @@ func ToStatus(err error) error {
 	}
 	for _, k := range kinds {
 		if errors.Is(err, k.kind) {
-			st := status.New(k.code, clean(err))
+			st := status.New(k.code, publicErrorText(err))
 			if with, derr := st.WithDetails(&errdetails.ErrorInfo{Reason: k.reason, Domain: domain}); derr == nil {
 				st = with
 			}
@@ -90,7 +90,7 @@ func ToStatus(err error) error {
 	var carried interface{ GRPCStatus() *status.Status }
 	switch {
 	case errors.As(err, &carried) && carried.GRPCStatus().Code() != codes.OK:
-		return status.Error(carried.GRPCStatus().Code(), clean(err))
+		return status.Error(carried.GRPCStatus().Code(), publicErrorText(err))
 	case errors.Is(err, context.Canceled):
 		return status.Error(codes.Canceled, "cancelled by the caller")
 	case errors.Is(err, context.DeadlineExceeded):
@@ -180,8 +180,8 @@ func Unimplemented(err error) bool {
 	return ok && e.Code == codes.Unimplemented
 }
 
-// clean returns the message of err without directories and addresses, so that it can be sent to callers.
-func clean(err error) string {
+// publicErrorText returns the message of err without directories and addresses, so that it can be sent to callers.
+func publicErrorText(err error) string {
 	msg := err.Error()
 	if path, ok := errors.AsType[*fs.PathError](err); ok && filepath.IsAbs(path.Path) {
 		msg = strings.ReplaceAll(msg, path.Path, filepath.Base(path.Path))

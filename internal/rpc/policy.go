@@ -43,7 +43,7 @@ func (p Policy) Check(ctx context.Context, what string, allowed []string) error 
 	if !secure && p.Plain {
 		return nil
 	}
-	return permit(what, allowed, roles)
+	return checkRoles(what, allowed, roles)
 }
 
 // CheckTLS is like Check, for a connection outside gRPC. state is nil for plain text.
@@ -54,12 +54,12 @@ func (p Policy) CheckTLS(state *tls.ConnectionState, what string, allowed []stri
 	case state == nil && p.Plain:
 		return nil
 	case state == nil:
-		return permit(what, allowed, nil)
+		return checkRoles(what, allowed, nil)
 	}
-	return permit(what, allowed, StateRoles(*state))
+	return checkRoles(what, allowed, StateRoles(*state))
 }
 
-func permit(what string, allowed, roles []string) error {
+func checkRoles(what string, allowed, roles []string) error {
 	for _, r := range roles {
 		if slices.Contains(allowed, r) {
 			return nil

@@ -103,7 +103,7 @@ func (s Security) ServerTLS(clients ClientCerts) (*tls.Config, error) {
 		return nil, tidemill.Invalid("the certificates of other nodes cannot be checked without a CA", "give --tls-ca")
 	}
 	files := newFiles(s)
-	if _, err := files.get(); err != nil {
+	if _, err := files.currentCerts(); err != nil {
 		return nil, err
 	}
 	protos := []string{"h2", "http/1.1"}
@@ -113,7 +113,7 @@ func (s Security) ServerTLS(clients ClientCerts) (*tls.Config, error) {
 		// A resumed session would keep trusting an authority that was removed from the files.
 		SessionTicketsDisabled: true,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-			m, err := files.get()
+			m, err := files.currentCerts()
 			if err != nil {
 				return nil, err
 			}
@@ -124,7 +124,7 @@ func (s Security) ServerTLS(clients ClientCerts) (*tls.Config, error) {
 		},
 		// crypto/tls requires a certificate here, although GetConfigForClient selects the actual one.
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-			m, err := files.get()
+			m, err := files.currentCerts()
 			if err != nil {
 				return nil, err
 			}
@@ -141,15 +141,15 @@ func (s Security) ClientTLS(roles ...string) (func() (*tls.Config, error), error
 		return nil, err
 	}
 	files := newFiles(s)
-	if _, err := files.get(); err != nil {
+	if _, err := files.currentCerts(); err != nil {
 		return nil, err
 	}
 	return func() (*tls.Config, error) {
-		m, err := files.get()
+		m, err := files.currentCerts()
 		if err != nil {
 			return nil, err
 		}
-		return m.client(roles), nil
+		return m.clientConfig(roles), nil
 	}, nil
 }
 
@@ -231,13 +231,13 @@ func (f *reloadingCredentials) Clone() credentials.TransportCredentials {
 	return &reloadingCredentials{TransportCredentials: f.TransportCredentials.Clone(), config: f.config}
 }
 
-// material is an immutable, consistent snapshot of the certificate files. cert and pool may be nil.
-type material struct {
+// loadedCerts is an immutable, consistent snapshot of the certificate files. cert and pool may be nil.
+type loadedCerts struct {
 	cert *tls.Certificate
 	pool *x509.CertPool
 }
 
-func (m *material) client(roles []string) *tls.Config {
+func (m *loadedCerts) clientConfig(roles []string) *tls.Config {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: m.pool}
 	if m.cert != nil {
 		// Always present the certificate, even to a server that does not trust its authority, so that the server
@@ -267,32 +267,32 @@ func formatRoles(roles []string) string {
 	return strings.Join(roles, ", ")
 }
 
-// files loads the certificate files, and reloads them when their modification times or sizes change. It checks at most
+// certLoader loads the certificate files, and reloads them when their modification times or sizes change. It checks at most
 // once a second.
-type files struct {
+type certLoader struct {
 	sec Security
 
 	mu        sync.Mutex
 	checkedAt time.Time
-	stamps    [3]stamp
-	current   *material
+	stamps    [3]fileStamp
+	current   *loadedCerts
 }
 
-type stamp struct {
+type fileStamp struct {
 	mod  time.Time
 	size int64
 }
 
 const checkEvery = time.Second
 
-func newFiles(s Security) *files {
+func newFiles(s Security) *certLoader {
 	if s.Logger == nil {
 		s.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &files{sec: s}
+	return &certLoader{sec: s}
 }
 
-func (f *files) get() (*material, error) {
+func (f *certLoader) currentCerts() (*loadedCerts, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.current != nil && time.Since(f.checkedAt) < checkEvery {
@@ -322,20 +322,20 @@ func (f *files) get() (*material, error) {
 	return f.current, nil
 }
 
-func (f *files) stat() (stamps [3]stamp, changed bool) {
+func (f *certLoader) stat() (stamps [3]fileStamp, changed bool) {
 	for i, name := range []string{f.sec.Cert, f.sec.Key, f.sec.CA} {
 		if name == "" {
 			continue
 		}
 		if fi, err := os.Stat(name); err == nil {
-			stamps[i] = stamp{fi.ModTime(), fi.Size()}
+			stamps[i] = fileStamp{fi.ModTime(), fi.Size()}
 		}
 	}
 	return stamps, stamps != f.stamps
 }
 
-func (f *files) read() (*material, error) {
-	m := &material{}
+func (f *certLoader) read() (*loadedCerts, error) {
+	m := &loadedCerts{}
 	if f.sec.Cert != "" {
 		cert, err := tls.LoadX509KeyPair(f.sec.Cert, f.sec.Key)
 		if err != nil {

@@ -109,7 +109,7 @@ func TestOldTLSIsRefused(t *testing.T) {
 func TestReload(t *testing.T) {
 	dir, next := devCA(t), devCA(t)
 	f := newFiles(certs(dir, "ps"))
-	first, err := f.get()
+	first, err := f.currentCerts()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,10 +124,10 @@ func TestReload(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	reload := func() *material {
+	reload := func() *loadedCerts {
 		t.Helper()
 		f.checkedAt = time.Time{}
-		m, err := f.get()
+		m, err := f.currentCerts()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -231,7 +231,7 @@ func TestDefaultCerts(t *testing.T) {
 			t.Errorf("the key of %s has mode %v", name, fi.Mode())
 		}
 	}
-	m, err := newFiles(certs(dir, "ps")).get()
+	m, err := newFiles(certs(dir, "ps")).currentCerts()
 	if err != nil {
 		t.Fatal(err)
 	}

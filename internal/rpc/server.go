@@ -91,7 +91,7 @@ func NewServer(cfg ServerConfig) *grpc.Server {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	g := &guard{cfg: cfg}
+	g := &serverInterceptor{cfg: cfg}
 	opts := []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(cfg.MaxMessage),
 		grpc.MaxSendMsgSize(cfg.MaxMessage),
@@ -126,15 +126,15 @@ func NewServer(cfg ServerConfig) *grpc.Server {
 	return grpc.NewServer(opts...)
 }
 
-// guard intercepts every call for authorisation, panic recovery, error conversion and metrics.
-type guard struct{ cfg ServerConfig }
+// serverInterceptor intercepts every call for authorisation, panic recovery, error conversion and metrics.
+type serverInterceptor struct{ cfg ServerConfig }
 
-func (g *guard) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
+func (g *serverInterceptor) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
 	start := time.Now()
-	defer func() { err = g.finish(ctx, info.FullMethod, start, recover(), err) }()
+	defer func() { err = g.finishWithStatus(ctx, info.FullMethod, start, recover(), err) }()
 	call := Finished{Method: info.FullMethod, Request: req, Err: errPanicked}
-	defer g.done(ctx, &call, start)
-	if resp, call.Err = g.answer(ctx, req, info, handler); call.Err == nil {
+	defer g.reportFinished(ctx, &call, start)
+	if resp, call.Err = g.authorizeAndHandle(ctx, req, info, handler); call.Err == nil {
 		call.Reply = resp
 	}
 	return resp, call.Err
@@ -143,14 +143,14 @@ func (g *guard) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 // errPanicked is the outcome of a call whose handler panicked.
 var errPanicked = errors.New(internal)
 
-func (g *guard) done(ctx context.Context, call *Finished, start time.Time) {
+func (g *serverInterceptor) reportFinished(ctx context.Context, call *Finished, start time.Time) {
 	if g.cfg.Done != nil {
 		call.Took = time.Since(start)
 		g.cfg.Done(ctx, *call)
 	}
 }
 
-func (g *guard) answer(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func (g *serverInterceptor) authorizeAndHandle(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	limit, err := g.authorize(ctx, info.FullMethod)
 	if err != nil {
 		return nil, err
@@ -164,16 +164,16 @@ func (g *guard) answer(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	return handler(ctx, req)
 }
 
-func (g *guard) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
+func (g *serverInterceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 	start := time.Now()
-	defer func() { err = g.finish(ss.Context(), info.FullMethod, start, recover(), err) }()
+	defer func() { err = g.finishWithStatus(ss.Context(), info.FullMethod, start, recover(), err) }()
 	recorded := &recordedStream{ServerStream: ss}
 	call := Finished{Method: info.FullMethod, Err: errPanicked}
 	defer func() {
 		if first := recorded.first.Load(); first != nil {
 			call.Request = *first
 		}
-		g.done(ss.Context(), &call, start)
+		g.reportFinished(ss.Context(), &call, start)
 	}()
 	limit, err := g.authorize(ss.Context(), info.FullMethod)
 	switch {
@@ -202,7 +202,7 @@ func (s *recordedStream) RecvMsg(m any) error {
 	return err
 }
 
-func (g *guard) authorize(ctx context.Context, method string) (limit Limit, err error) {
+func (g *serverInterceptor) authorize(ctx context.Context, method string) (limit Limit, err error) {
 	if g.cfg.Authorize == nil {
 		return nil, fmt.Errorf("%s is not allowed to anyone on this server: %w", method, tidemill.ErrDenied)
 	}
@@ -215,7 +215,7 @@ func (g *guard) authorize(ctx context.Context, method string) (limit Limit, err 
 	return limit, checkCallerProtocols(ctx, g.cfg.Protocols)
 }
 
-func (g *guard) finish(ctx context.Context, method string, start time.Time, panicked any, err error) error {
+func (g *serverInterceptor) finishWithStatus(ctx context.Context, method string, start time.Time, panicked any, err error) error {
 	out := ToStatus(err)
 	if panicked != nil {
 		g.cfg.Logger.ErrorContext(ctx, "a call panicked", "method", method, "panic", panicked, "stack", string(debug.Stack()))

@@ -78,7 +78,7 @@ func (c *child) serve(lane io.ReadWriter) error {
 		case opCompile:
 			c.compileModel(r, w)
 		case opDense:
-			c.dense(r, w)
+			c.storeDenseTensors(r, w)
 		case opForget:
 			id := r.number()
 			c.mu.Lock()
@@ -141,11 +141,11 @@ func (c *child) compileModel(r *reader, w *writer) {
 	writeArray(w, text)
 }
 
-// dense handles an opDense message: it stores the dense tensors that the parent sends, under the id that later requests
+// storeDenseTensors handles an opDense message: it stores the dense tensors that the parent sends, under the id that later requests
 // use for them.
-func (c *child) dense(r *reader, w *writer) {
+func (c *child) storeDenseTensors(r *reader, w *writer) {
 	id := r.number()
-	n := r.count("tensors", maxArrays)
+	n := r.boundedNumber("tensors", maxArrays)
 	c.mu.RLock()
 	tensors, known := c.info.Tensors, c.model != nil
 	c.mu.RUnlock()

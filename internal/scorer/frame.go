@@ -129,8 +129,8 @@ func (r *reader) number() uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// count reads a number, and fails if it exceeds limit.
-func (r *reader) count(what string, limit int) int {
+// boundedNumber reads a number, and fails if it exceeds limit.
+func (r *reader) boundedNumber(what string, limit int) int {
 	n := r.number()
 	if r.err == nil && n > uint64(limit) {
 		r.fail("%d %s, at most %d", n, what, limit)
@@ -143,7 +143,7 @@ func (r *reader) count(what string, limit int) int {
 
 // readArray reads an array, reusing the memory of dst if it is large enough.
 func readArray[T element](r *reader, dst []T, what string) []T {
-	n := r.count(what, r.left)
+	n := r.boundedNumber(what, r.left)
 	r.left -= n
 	dst = dst[:0]
 	for len(dst) < n && r.err == nil {
@@ -165,7 +165,7 @@ func readArray[T element](r *reader, dst []T, what string) []T {
 
 // blob reads a byte string into a new slice that the caller may keep.
 func (r *reader) blob(what string, limit int) []byte {
-	n := r.count("bytes of "+what, limit)
+	n := r.boundedNumber("bytes of "+what, limit)
 	r.left = max(r.left, n)
 	var b []byte
 	for len(b) < n && r.err == nil {
@@ -208,16 +208,16 @@ func writeRequest(w *writer, op byte, set uint64, in *engine.Inputs, look []engi
 // read reads the body of a request and checks that it is consistent with the given tables.
 func (q *request) read(r *reader, tables []tidemill.TableSpec, labels bool) error {
 	q.set = r.number()
-	q.in.N = r.count("examples", maxElements)
-	q.in.Fields = r.count("fields", maxArrays)
-	q.in.Width = r.count("dense numbers", maxElements)
+	q.in.N = r.boundedNumber("examples", maxElements)
+	q.in.Fields = r.boundedNumber("fields", maxArrays)
+	q.in.Width = r.boundedNumber("dense numbers", maxElements)
 	q.in.Dense = readArray(r, q.in.Dense, "dense numbers")
 	q.in.IDs = readArray(r, q.in.IDs, "ids")
 	q.in.Values = readArray(r, q.in.Values, "values")
 	q.in.Offsets = readArray(r, q.in.Offsets, "offsets")
 	q.in.Labels = readArray(r, q.in.Labels, "labels")
 	q.in.Weights = readArray(r, q.in.Weights, "weights")
-	n := r.count("tables", maxArrays)
+	n := r.boundedNumber("tables", maxArrays)
 	if r.err == nil && n != len(tables) {
 		r.fail("%d tables, and the model has %d", n, len(tables))
 	}
@@ -260,9 +260,9 @@ func writeError(w *writer, err error) {
 	writeArray(w, []byte(text[:min(len(text), maxText)]))
 }
 
-// answer reads the kind of an answer, and returns the child's error if it reports one. broken is true if the connection
+// readReplyStatus reads the kind of an answer, and returns the child's error if it reports one. broken is true if the connection
 // can no longer be used.
-func (r *reader) answer() (broken bool, err error) {
+func (r *reader) readReplyStatus() (broken bool, err error) {
 	kind, err := r.begin()
 	if err != nil {
 		return true, err

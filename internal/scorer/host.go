@@ -221,7 +221,7 @@ func (w *supervisor) process() (*process, modelInfo, error) {
 	if w.p != nil {
 		select {
 		case <-w.p.ended:
-			w.lost(w.p)
+			w.recordChildExit(w.p)
 		default:
 			return w.p, w.info, nil
 		}
@@ -241,7 +241,7 @@ func (w *supervisor) process() (*process, modelInfo, error) {
 	c := &w.h.cfg
 	p, err := start(c.Command, c.Env, c.Lanes, c.Memory, c.Logger)
 	if err != nil {
-		w.failed()
+		w.recordFailure()
 		return nil, w.info, fmt.Errorf("%w: %w", err, tidemill.ErrNotReady)
 	}
 	l := <-p.lanes
@@ -249,7 +249,7 @@ func (w *supervisor) process() (*process, modelInfo, error) {
 	if err != nil {
 		p.kill()
 		if broken {
-			w.failed()
+			w.recordFailure()
 			err = fmt.Errorf("the scoring process of model %s ended while it loaded the model (%s): %w", w.model, p.why(), tidemill.ErrNotReady)
 		}
 		return nil, w.info, err
@@ -270,7 +270,7 @@ func (w *supervisor) sendModel(l *lane) (f modelInfo, broken bool, err error) {
 	if err := l.w.flush(); err != nil {
 		return f, true, err
 	}
-	if broken, err := l.r.answer(); err != nil {
+	if broken, err := l.r.readReplyStatus(); err != nil {
 		return f, broken, err
 	}
 	text := l.r.blob("JSON", maxJSON)
@@ -283,32 +283,32 @@ func (w *supervisor) sendModel(l *lane) (f modelInfo, broken bool, err error) {
 	return f, false, nil
 }
 
-// replace kills a child that can no longer be used, so that the next request starts a new one.
-func (w *supervisor) replace(p *process, why error) {
+// killChild kills a child that can no longer be used, so that the next request starts a new one.
+func (w *supervisor) killChild(p *process, why error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.p != p {
 		return // another request has already replaced this child
 	}
 	p.kill()
-	w.lost(p)
+	w.recordChildExit(p)
 	w.h.cfg.Logger.Error("a scoring process is replaced", "model", w.model, "err", why, "ended", p.why())
 }
 
-// lost records that a child process has ended unexpectedly, and counts that as a failure. The caller must hold w.mu.
-func (w *supervisor) lost(p *process) {
+// recordChildExit records that a child process has ended unexpectedly, and counts that as a failure. The caller must hold w.mu.
+func (w *supervisor) recordChildExit(p *process) {
 	if time.Since(w.began) > stableAfter {
 		w.fails = 0
 	}
 	w.p = nil
 	p.hangUp()
-	w.failed()
+	w.recordFailure()
 	w.h.cfg.Restarted(w.model)
 }
 
-// failed counts a failure and sets the back-off before the next start. The first three failures cause no back-off. The
+// recordFailure counts a failure and sets the back-off before the next start. The first three failures cause no back-off. The
 // caller must hold w.mu.
-func (w *supervisor) failed() {
+func (w *supervisor) recordFailure() {
 	w.fails++
 	if w.fails > 3 {
 		w.nextStart = time.Now().Add(min(10*time.Second, 50*time.Millisecond<<min(w.fails-3, 8)))
@@ -323,17 +323,17 @@ func (w *supervisor) call(set uint64, dense [][]float32, f func(l *lane) (broken
 		if err != nil {
 			return err
 		}
-		broken, err := w.once(p, set, dense, f)
+		broken, err := w.callOnce(p, set, dense, f)
 		if !broken {
 			return err
 		}
-		w.replace(p, err)
+		w.killChild(p, err)
 		lost = err
 	}
 	return fmt.Errorf("the scoring process of model %s was lost twice while it computed this request (%v): %w", w.model, lost, tidemill.ErrNotReady)
 }
 
-func (w *supervisor) once(p *process, set uint64, dense [][]float32, f func(l *lane) (broken bool, err error)) (broken bool, err error) {
+func (w *supervisor) callOnce(p *process, set uint64, dense [][]float32, f func(l *lane) (broken bool, err error)) (broken bool, err error) {
 	var l *lane
 	select {
 	case l = <-p.lanes:
@@ -347,7 +347,7 @@ func (w *supervisor) once(p *process, set uint64, dense [][]float32, f func(l *l
 	known := p.sent[set]
 	p.mu.Unlock()
 	if !known && dense != nil {
-		broken, err = l.send(set, dense)
+		broken, err = l.sendDenseTensors(set, dense)
 		if err == nil {
 			p.mu.Lock()
 			p.sent[set] = true
@@ -363,8 +363,8 @@ func (w *supervisor) once(p *process, set uint64, dense [][]float32, f func(l *l
 	return broken, err
 }
 
-// send sends a set of dense tensors to the child.
-func (l *lane) send(set uint64, dense [][]float32) (broken bool, err error) {
+// sendDenseTensors sends a set of dense tensors to the child.
+func (l *lane) sendDenseTensors(set uint64, dense [][]float32) (broken bool, err error) {
 	l.w.byte(opDense)
 	l.w.number(set)
 	l.w.number(uint64(len(dense)))
@@ -374,11 +374,11 @@ func (l *lane) send(set uint64, dense [][]float32) (broken bool, err error) {
 	if err := l.w.flush(); err != nil {
 		return true, err
 	}
-	return l.r.answer()
+	return l.r.readReplyStatus()
 }
 
-// forget tells the child process to free a set of dense tensors that is no longer needed.
-func (w *supervisor) forget(set uint64) {
+// freeDenseTensors tells the child process to free a set of dense tensors that is no longer needed.
+func (w *supervisor) freeDenseTensors(set uint64) {
 	w.mu.Lock()
 	p := w.p
 	w.mu.Unlock()
@@ -392,14 +392,14 @@ func (w *supervisor) forget(set uint64) {
 	if !known {
 		return
 	}
-	if broken, err := w.once(p, set, nil, func(l *lane) (bool, error) {
+	if broken, err := w.callOnce(p, set, nil, func(l *lane) (bool, error) {
 		l.w.byte(opForget)
 		l.w.number(set)
 		if err := l.w.flush(); err != nil {
 			return true, err
 		}
-		return l.r.answer()
+		return l.r.readReplyStatus()
 	}); broken {
-		w.replace(p, err)
+		w.killChild(p, err)
 	}
 }

@@ -44,7 +44,7 @@ func (m *Model) Close() error {
 	m.mu.Unlock()
 	if !done {
 		if m.supervisor.h.cfg.Shared {
-			m.supervisor.forget(id)
+			m.supervisor.freeDenseTensors(id)
 		}
 		m.supervisor.release()
 	}
@@ -54,9 +54,9 @@ func (m *Model) Close() error {
 // NewStepper implements engine.Model.
 func (m *Model) NewStepper() engine.Stepper { return &stepper{m: m} }
 
-// set returns the id under which the child process stores the given dense tensors. It assigns a new id whenever the
+// denseTensorsID returns the id under which the child process stores the given dense tensors. It assigns a new id whenever the
 // slice differs from that of the previous call.
-func (m *Model) set(dense [][]float32) uint64 {
+func (m *Model) denseTensorsID(dense [][]float32) uint64 {
 	at := unsafe.Pointer(unsafe.SliceData(dense))
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -108,7 +108,7 @@ func (m *Model) call(op byte, in *engine.Inputs, look []engine.Lookup, p *engine
 	if in.N == 0 {
 		return nil
 	}
-	id := m.set(p.Dense)
+	id := m.denseTensorsID(p.Dense)
 	dense := p.Dense
 	if dense == nil {
 		dense = [][]float32{}
@@ -118,7 +118,7 @@ func (m *Model) call(op byte, in *engine.Inputs, look []engine.Lookup, p *engine
 		if err := l.w.flush(); err != nil {
 			return true, err
 		}
-		if broken, err := l.r.answer(); err != nil {
+		if broken, err := l.r.readReplyStatus(); err != nil {
 			return broken, err
 		}
 		read(l.r)

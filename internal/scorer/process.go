@@ -27,7 +27,7 @@ type process struct {
 	all   []*lane
 	ended chan struct{} // closed when the process has exited
 	state string        // exit status; valid once the process has exited and its channel is closed
-	last  *tail
+	last  *stderrTail
 
 	mu   sync.Mutex // guards the field sent
 	sent map[uint64]bool
@@ -45,7 +45,7 @@ func start(command []string, env []string, n int, memory int64, log *slog.Logger
 	args := append(command[1:len(command):len(command)], "--lanes", strconv.Itoa(n), "--memory", strconv.FormatInt(memory, 10))
 	p := &process{
 		cmd: exec.Command(command[0], args...), lanes: make(chan *lane, n), ended: make(chan struct{}),
-		sent: map[uint64]bool{}, last: &tail{log: log},
+		sent: map[uint64]bool{}, last: &stderrTail{log: log},
 	}
 	p.cmd.Env = append(os.Environ(), env...)
 	p.cmd.Stderr = p.last
@@ -61,7 +61,7 @@ func start(command []string, env []string, n int, memory int64, log *slog.Logger
 		}
 	}()
 	for range n {
-		own, other, err := pair()
+		own, other, err := socketPair()
 		if err != nil {
 			p.hangUp()
 			return nil, fmt.Errorf("connect to a scoring process: %w", err)
@@ -88,8 +88,8 @@ func start(command []string, env []string, n int, memory int64, log *slog.Logger
 	return p, nil
 }
 
-// pair creates two connected sockets. The second is for the child to inherit.
-func pair() (net.Conn, *os.File, error) {
+// socketPair creates two connected sockets. The second is for the child to inherit.
+func socketPair() (net.Conn, *os.File, error) {
 	syscall.ForkLock.RLock()
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err == nil {
@@ -141,8 +141,8 @@ func (p *process) why() string {
 	return p.state
 }
 
-// tail logs a child's standard error, and keeps the last tailLen bytes of it.
-type tail struct {
+// stderrTail logs a child's standard error, and keeps the last tailLen bytes of it.
+type stderrTail struct {
 	log *slog.Logger
 
 	mu  sync.Mutex
@@ -151,7 +151,7 @@ type tail struct {
 
 const tailLen = 2 << 10
 
-func (t *tail) Write(b []byte) (int, error) {
+func (t *stderrTail) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	t.end = append(t.end, b[max(0, len(b)-tailLen):]...)
 	t.end = t.end[max(0, len(t.end)-tailLen):]
@@ -160,7 +160,7 @@ func (t *tail) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (t *tail) text() string {
+func (t *stderrTail) text() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return string(t.end)

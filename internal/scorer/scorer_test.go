@@ -255,7 +255,7 @@ func TestARefusedModel(t *testing.T) {
 
 // A request that crashes its child fails alone. The next request is answered, and the parent process survives.
 func TestChildrenThatFailAreReplaced(t *testing.T) {
-	testrun.Slow(t, "children hang until their time is over")
+	testrun.SkipUnlessSlow(t, "children hang until their time is over")
 	for _, how := range []string{"exits", "hangs", "garbage", "hog"} {
 		t.Run(how, func(t *testing.T) {
 			if how == "hog" && runtime.GOOS != "linux" {
@@ -469,7 +469,7 @@ func FuzzAnswer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		r := &reader{r: bufio.NewReader(bytes.NewReader(data))}
 		dst := make([]float32, 2)
-		if broken, err := r.answer(); err == nil && !broken {
+		if broken, err := r.readReplyStatus(); err == nil && !broken {
 			readExactly(r, dst, "predictions")
 		}
 	})

@@ -22,10 +22,10 @@ func BlendSize(n int) int { return 3 * n }
 // finite reports whether x is neither NaN nor infinite.
 func finite(x float32) bool { return x-x == 0 }
 
-// Trained reports whether a row with the given forecasts is trained on.
-func Trained(forecasts []float32) bool { return finite(forecasts[LongMean]) }
+// IsTrainable reports whether a row with the given forecasts is trained on.
+func IsTrainable(forecasts []float32) bool { return finite(forecasts[LongMean]) }
 
-// Add adds a row for which Trained is true.
+// Add adds a row for which IsTrainable is true.
 func (b Blend) Add(forecasts []float32, label, weight float64) {
 	reference := float64(forecasts[LongMean]) - label
 	for k, x := range forecasts {
@@ -41,8 +41,8 @@ func (b Blend) Add(forecasts []float32, label, weight float64) {
 // HalfLife returns the event time in which the sums of a Blend halve.
 func (l *Layout) HalfLife() int64 { return halfLifeSpans * l.long * l.StepMillis() }
 
-// Age scales the sums down by the given number of half-lives.
-func (b Blend) Age(halfLives float64) {
+// Decay scales the sums down by the given number of half-lives.
+func (b Blend) Decay(halfLives float64) {
 	keep := kernel.Exp(-math.Ln2 * min(halfLives, 32))
 	for i := range b {
 		b[i] *= keep

@@ -12,7 +12,7 @@ import (
 )
 
 func layoutOf(step tidemill.Span, delay time.Duration, place string) *Layout {
-	return Of(&tidemill.Spec{
+	return LayoutOf(&tidemill.Spec{
 		Label: tidemill.LabelSpec{Column: "y", Delay: tidemill.Delay{Time: delay}}, Time: tidemill.TimeSpec{Zone: place},
 		Series: tidemill.SeriesSpec{Step: step, Periods: Periods(step)},
 	})
@@ -52,18 +52,18 @@ func TestPlace(t *testing.T) {
 		{monthly, 28 * day, "", "2026-03-01", 1},
 		{monthly, 30 * day, "", "2026-03-01", 2},
 		{monthly, 28 * day, "", "2026-02-28", 1},
-		{monthly, Shortest(3), "", "1939-05-01", 3},
-		{monthly, Shortest(3), "", "2024-04-30", 3},
-		{tidemill.Span{Months: 3}, Shortest(12), "", "2024-07-01", 4},
+		{monthly, MinMonthsDuration(3), "", "1939-05-01", 3},
+		{monthly, MinMonthsDuration(3), "", "2024-04-30", 3},
+		{tidemill.Span{Months: 3}, MinMonthsDuration(12), "", "2024-07-01", 4},
 	} {
 		l := layoutOf(c.step, c.delay, c.zone)
 		ms := millis(t, c.row)
-		at := l.Place(l.Clock(), ms)
+		at := l.PositionAt(l.NewZoneClock(), ms)
 		if at.Step-at.Origin != c.lead {
 			t.Errorf("%+v: the lead is %d", c, at.Step-at.Origin)
 		}
-		later := floor(l.Clock().Moment(1000*shift(c.step, Local(l.Clock(), ms), 50)), 1000)
-		if last := l.Last(l.Clock(), later, at.Origin); stepOf(c.step, last.UnixMilli()) < at.Step {
+		later := floorDiv(l.NewZoneClock().ToInstant(1000*addSteps(c.step, ToLocalMillis(l.NewZoneClock(), ms), 50)), 1000)
+		if last := l.LastForecastTime(l.NewZoneClock(), later, at.Origin); stepOf(c.step, last.UnixMilli()) < at.Step {
 			t.Errorf("%+v: the last answerable time is %v", c, last)
 		}
 	}
@@ -84,7 +84,7 @@ func (l labelsByStep) Read(dst []float64, first int64) {
 	}
 }
 
-// The simple forecasts equal their definitions, and need only the steps that Reads lists, none of them after the origin.
+// The simple forecasts equal their definitions, and need only the steps that ForEachInputRange lists, none of them after the origin.
 func TestForecast(t *testing.T) {
 	r, all := rand.New(rand.NewPCG(1, 2)), labelsByStep{}
 	for step := range int64(1000) {
@@ -100,10 +100,10 @@ func TestForecast(t *testing.T) {
 		return values
 	}
 	for range 300 {
-		at := Place{Step: r.Int64N(1200)}
+		at := Position{Step: r.Int64N(1200)}
 		at.Origin = at.Step - 1 - r.Int64N(200)
 		o := at.Origin
-		want := []float64{newest(span(o, 168, all.at)), meanOf(span(o, 24, all.at)), meanOf(span(o, 168, all.at))}
+		want := []float64{lastNonNaN(span(o, 168, all.at)), meanOf(span(o, 24, all.at)), meanOf(span(o, 168, all.at))}
 		for _, period := range []int64{24, 168} {
 			back := period * int64(math.Ceil(float64(at.Step-o)/float64(period)))
 			slots := func(u int64) float64 {
@@ -114,12 +114,12 @@ func TestForecast(t *testing.T) {
 		}
 
 		listed := labelsByStep{}
-		l.Reads(at, func(first, last int64) {
+		l.ForEachInputRange(at, func(first, last int64) {
 			for step := first; step <= min(last, o); step++ {
 				listed[step] = all.at(step)
 			}
 		})
-		got := make([]float64, len(l.Names()))
+		got := make([]float64, len(l.ColumnNames()))
 		l.Forecast(got, new(Scratch), at, listed)
 		if !slices.EqualFunc(got, want, func(a, b float64) bool { return math.Abs(a-b) < 1e-9 || math.IsNaN(a) && math.IsNaN(b) }) {
 			t.Fatalf("%+v:\n%v, want\n%v", at, got, want)
@@ -132,7 +132,7 @@ func TestBlend(t *testing.T) {
 	b, weights := make(Blend, BlendSize(3)), make([]float64, 3)
 	row := []float32{10, 14, 20}
 	for _, label := range []float64{10, 14} {
-		b.Age(20)
+		b.Decay(20)
 		for range 200 {
 			b.Add(row, label, 1)
 		}
@@ -169,7 +169,7 @@ func TestFind(t *testing.T) {
 	berlin, _ := zone.New("Europe/Berlin")
 	grid := func(step tidemill.Span, from string, n int64, clock *zone.Clock) (times []int64) {
 		for k := range n {
-			times = append(times, clock.Moment(1000*shift(step, millis(t, from), k))/1000)
+			times = append(times, clock.ToInstant(1000*addSteps(step, millis(t, from), k))/1000)
 		}
 		return times
 	}

@@ -28,12 +28,12 @@ const (
 // A Monitor runs the checks of jobs, and keeps their last results. It is safe for concurrent use.
 type Monitor struct {
 	Stream  source.Stream
-	Reports *Reports
+	Reports *ReportReader
 	Pipes   func(context.Context) ([]wire.PipeStatus, error)
 	Logger  *slog.Logger
 
 	mu   sync.Mutex
-	jobs map[string]*watched
+	jobs map[string]*monitoredJob
 	// The field listing is held while a job is checked for a list of jobs. The next such check may begin at nextListed.
 	listing    sync.Mutex
 	nextListed time.Time
@@ -45,14 +45,14 @@ type Result struct {
 	Notices []wire.Notice
 }
 
-// watched is the state of one job.
-type watched struct {
+// monitoredJob is the state of one job.
+type monitoredJob struct {
 	lineage string
 	// The field running is held during a check, and guards the next three fields.
 	running   sync.Mutex
 	next      time.Time // earliest time of the next check
 	rows      int64     // end of the topic at the last complete check
-	faultRows int64     // end of the topic at the last call of Faults
+	faultRows int64     // end of the topic at the last call of EditionNotices
 
 	mu       sync.Mutex // guards the fields below
 	windows  *wire.WindowCheck
@@ -67,15 +67,15 @@ func (m *Monitor) Forget(job string) {
 	delete(m.jobs, job)
 }
 
-func (m *Monitor) watch(a *tidemill.Assignment) *watched {
+func (m *Monitor) jobState(a *tidemill.Assignment) *monitoredJob {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	w := m.jobs[a.Job]
 	if w == nil || w.lineage != a.Lineage {
 		if m.jobs == nil {
-			m.jobs = map[string]*watched{}
+			m.jobs = map[string]*monitoredJob{}
 		}
-		w = &watched{lineage: a.Lineage, rows: -1}
+		w = &monitoredJob{lineage: a.Lineage, rows: -1}
 		m.jobs[a.Job] = w
 	}
 	return w
@@ -85,23 +85,23 @@ func (m *Monitor) watch(a *tidemill.Assignment) *watched {
 // first request if the spec gives no reason to expect a difference.
 func comparesWindows(s *tidemill.Spec, requested bool) bool {
 	direct := edition.FollowedPipes.In(s.Rules) && s.Stream.Follow == "" && len(s.Stream.Pipes) == 0 && s.Label.Delay.IsZero()
-	return s.Remembers() && windowed.Timed(s) && (requested || !direct)
+	return s.Remembers() && windowed.NeedsEventTime(s) && (requested || !direct)
 }
 
 // Check returns the findings for a job. It first repeats the checks that are due. If the caller lists many jobs, it
 // sets the argument listed, and the checks of all jobs together then take at most a tenth of the time.
 func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool) Result {
 	s := &a.Spec
-	requests := m.Reports.Of(ctx, s.Model)
+	requests := m.Reports.MergedReport(ctx, s.Model)
 	incomplete := requests != nil && !requests.Complete(requests.Reads)
 	if !incomplete && !MayHaveFaults(s) && !comparesWindows(s, requests != nil) {
 		return Result{}
 	}
-	w := m.watch(a)
+	w := m.jobState(a)
 	if !listed {
-		m.refresh(ctx, w, a, incomplete)
+		m.runChecksIfDue(ctx, w, a, incomplete)
 	} else if m.listing.TryLock() {
-		if began := time.Now(); !began.Before(m.nextListed) && m.refresh(ctx, w, a, incomplete) {
+		if began := time.Now(); !began.Before(m.nextListed) && m.runChecksIfDue(ctx, w, a, incomplete) {
 			m.nextListed = time.Now().Add(9 * time.Since(began))
 		}
 		m.listing.Unlock()
@@ -116,7 +116,7 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 		out.Notices = append(out.Notices, staleNotice(s, requests))
 	}
 	if incomplete && w.presence != nil {
-		for _, l := range requests.Lacking(requests.Reads, w.presence) {
+		for _, l := range requests.MissingColumns(requests.Reads, w.presence) {
 			out.Notices = append(out.Notices, wire.Notice{
 				Kind: wire.NoticeRequests, Column: l.Column, Share: l.Requests,
 				What: l.String() + ", so clients get worse answers than the served loss shows. Send the column, or train without it",
@@ -129,7 +129,7 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 // maxStale is the share of the recent requests that may lie beyond the label delay without a notice.
 const maxStale = 0.01
 
-func staleNotice(s *tidemill.Spec, r *Requests) wire.Notice {
+func staleNotice(s *tidemill.Spec, r *RequestStats) wire.Notice {
 	share := min(1, r.Stale/r.Weight)
 	return wire.Notice{
 		Kind: wire.NoticeRequests, Column: s.Label.Column, Share: share,
@@ -149,8 +149,8 @@ func windowsNotice(s *tidemill.Spec, c *wire.WindowCheck) wire.Notice {
 	}
 }
 
-// refresh runs the checks of a job if they are due, and reports whether they were.
-func (m *Monitor) refresh(ctx context.Context, w *watched, a *tidemill.Assignment, needsPresence bool) bool {
+// runChecksIfDue runs the checks of a job if they are due, and reports whether they were.
+func (m *Monitor) runChecksIfDue(ctx context.Context, w *monitoredJob, a *tidemill.Assignment, needsPresence bool) bool {
 	if !w.running.TryLock() {
 		return false
 	}
@@ -170,7 +170,7 @@ func (m *Monitor) refresh(ctx context.Context, w *watched, a *tidemill.Assignmen
 	return true
 }
 
-func (m *Monitor) run(ctx context.Context, w *watched, a *tidemill.Assignment, needsPresence bool) error {
+func (m *Monitor) run(ctx context.Context, w *monitoredJob, a *tidemill.Assignment, needsPresence bool) error {
 	s := &a.Spec
 	l, err := follow.Open(ctx, m.Stream, s)
 	if err != nil {
@@ -200,7 +200,7 @@ func (m *Monitor) run(ctx context.Context, w *watched, a *tidemill.Assignment, n
 		return err
 	}
 	if rows > 2*w.faultRows {
-		faults, err := Faults(ctx, m.Stream, a.Job, s, pipes)
+		faults, err := EditionNotices(ctx, m.Stream, a.Job, s, pipes)
 		if err != nil {
 			return err
 		}

@@ -20,17 +20,17 @@ const (
 	readEvery = 500 * time.Millisecond
 )
 
-func keyOf(model string) string {
+func reportKeyPrefix(model string) string {
 	return wire.RequestsPrefix + strings.ReplaceAll(model, ".", "=") + "."
 }
 
 // Publish stores the report of one replica on a model's requests. The replica's name must be valid in a key.
-func Publish(ctx context.Context, sessions lease.Store, model, replica string, r *Requests) error {
+func Publish(ctx context.Context, sessions lease.Store, model, replica string, r *RequestStats) error {
 	value, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
-	store, key := sessions.Lasting(reportLasts), keyOf(model)+replica
+	store, key := sessions.Lasting(reportLasts), reportKeyPrefix(model)+replica
 	e, err := store.Get(ctx, key)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		_, err = store.Create(ctx, key, value)
@@ -40,17 +40,17 @@ func Publish(ctx context.Context, sessions lease.Store, model, replica string, r
 	return err
 }
 
-// Withdraw deletes all reports on a model's requests.
-func Withdraw(ctx context.Context, sessions lease.Store, model string) error {
-	entries, err := sessions.List(ctx, keyOf(model))
+// DeleteReports deletes all reports on a model's requests.
+func DeleteReports(ctx context.Context, sessions lease.Store, model string) error {
+	entries, err := sessions.List(ctx, reportKeyPrefix(model))
 	for _, e := range entries {
 		err = errors.Join(err, sessions.Delete(ctx, e.Key, e.Revision))
 	}
 	return err
 }
 
-// Reports reads the replicas' reports. It is safe for concurrent use.
-type Reports struct {
+// ReportReader reads the replicas' reports. It is safe for concurrent use.
+type ReportReader struct {
 	Sessions lease.Store
 
 	mu      sync.Mutex
@@ -58,9 +58,9 @@ type Reports struct {
 	entries []lease.Entry
 }
 
-// Of returns the sum of the reports on a model, or nil if it has no requests. If the store cannot be read, the last
+// MergedReport returns the sum of the reports on a model, or nil if it has no requests. If the store cannot be read, the last
 // reports that were read count.
-func (r *Reports) Of(ctx context.Context, model string) *Requests {
+func (r *ReportReader) MergedReport(ctx context.Context, model string) *RequestStats {
 	r.mu.Lock()
 	if time.Since(r.read) >= readEvery {
 		if entries, err := r.Sessions.List(ctx, wire.RequestsPrefix); err == nil {
@@ -70,10 +70,10 @@ func (r *Reports) Of(ctx context.Context, model string) *Requests {
 	}
 	entries := r.entries
 	r.mu.Unlock()
-	var all []*Requests
-	prefix := keyOf(model)
+	var all []*RequestStats
+	prefix := reportKeyPrefix(model)
 	for _, e := range entries {
-		if report := new(Requests); strings.HasPrefix(e.Key, prefix) && json.Unmarshal(e.Value, report) == nil {
+		if report := new(RequestStats); strings.HasPrefix(e.Key, prefix) && json.Unmarshal(e.Value, report) == nil {
 			all = append(all, report)
 		}
 	}

@@ -64,7 +64,7 @@ func (c *Chain) Last(ctx context.Context) (int64, []byte, error) {
 		}
 		data, err := c.Read(ctx, n)
 		if err == nil {
-			c.Saw(n)
+			c.MarkSeen(n)
 			return n, data, nil
 		}
 		if !errors.Is(err, tidemill.ErrNotFound) {
@@ -79,8 +79,8 @@ func (c *Chain) Last(ctx context.Context) (int64, []byte, error) {
 	}
 }
 
-// Saw notes that record n exists or once existed. Last then starts at n instead of listing all records.
-func (c *Chain) Saw(n int64) {
+// MarkSeen notes that record n exists or once existed. Last then starts at n instead of listing all records.
+func (c *Chain) MarkSeen(n int64) {
 	c.mu.Lock()
 	c.last = max(c.last, n)
 	c.mu.Unlock()
@@ -135,7 +135,7 @@ func (c *Chain) Append(ctx context.Context, n int64, record []byte) error {
 	if err := Create(ctx, c.bucket, c.Name(n), record); err != nil {
 		return err
 	}
-	c.Saw(n)
+	c.MarkSeen(n)
 	return nil
 }
 
@@ -216,7 +216,7 @@ func readPieces(ctx context.Context, b *blob.Bucket, name string, limit int64, i
 	}
 	defer r.Close()
 	if r.Size() > limit {
-		return nil, Corrupt(name, "it has %d bytes, but at most %d are expected", r.Size(), limit)
+		return nil, CorruptError(name, "it has %d bytes, but at most %d are expected", r.Size(), limit)
 	}
 	data := into(r.Size())
 	size := len(data)
@@ -228,7 +228,7 @@ func readPieces(ctx context.Context, b *blob.Bucket, name string, limit int64, i
 		n, err := io.ReadFull(r, part)
 		at += n
 		if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) && gcerrors.Code(err) == gcerrors.Unknown {
-			return nil, Corrupt(name, "it ends after %d of %d bytes", at, len(data))
+			return nil, CorruptError(name, "it ends after %d of %d bytes", at, len(data))
 		}
 		if err != nil {
 			return nil, StoreError("read", name, err)

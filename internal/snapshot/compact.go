@@ -6,15 +6,15 @@ package snapshot
 // rowBytes returns the size of one row of the table in a file.
 func rowBytes(t TableLayout) int64 { return 4*int64(t.Width()) + 10 }
 
-// Compaction describes one shard of one table, so that Limits.Compact can decide whether to rewrite it in full.
-type Compaction struct {
+// CompactionStats describes one shard of one table, so that CompactionLimits.Compact can decide whether to rewrite it in full.
+type CompactionStats struct {
 	Shard         int
 	Rows, Changed int64
 	Base          []Blob
 }
 
-// Limits are the thresholds at which unchanged rows are rewritten.
-type Limits struct {
+// CompactionLimits are the thresholds at which unchanged rows are rewritten.
+type CompactionLimits struct {
 	// Layers limits the number of blobs that hold one shard of a table. Shard s may have Layers + s mod Spread blobs,
 	// so that the shards do not all reach the limit at once.
 	Layers, Spread int
@@ -29,8 +29,8 @@ type Limits struct {
 	Merged int64
 }
 
-// limits holds the Limits that WritePart uses.
-var limits = Limits{Layers: 48, Spread: 16, Slack: 256 << 10, Small: 64 << 10, Merged: 16 << 20}
+// limits holds the CompactionLimits that WritePart uses.
+var limits = CompactionLimits{Layers: 48, Spread: 16, Slack: 256 << 10, Small: 64 << 10, Merged: 16 << 20}
 
 // Compact decides which shards of a table are written in full. rowBytes is the size of a row. It selects:
 //   - shards without a base;
@@ -39,7 +39,7 @@ var limits = Limits{Layers: 48, Spread: 16, Slack: 256 << 10, Small: 64 << 10, M
 //   - shards with too many layers;
 //   - all shards, if the table is small, or if a restore would otherwise read more than twice the live size, counting
 //     every retained blob in full.
-func (l Limits) Compact(rowBytes int64, shards []Compaction) []bool {
+func (l CompactionLimits) Compact(rowBytes int64, shards []CompactionStats) []bool {
 	whole := make([]bool, len(shards))
 	var live int64
 	for i, c := range shards {
@@ -48,13 +48,13 @@ func (l Limits) Compact(rowBytes int64, shards []Compaction) []bool {
 		changes := c.Changed * rowBytes
 		for k := 1; k < len(c.Base); k++ {
 			b := &c.Base[k]
-			if n, ok := b.rowsOf(c.Shard); ok && b.Rows > 0 {
+			if n, ok := b.shardRowCount(c.Shard); ok && b.Rows > 0 {
 				changes += int64(float64(b.Bytes) * float64(n) / float64(b.Rows))
 			} else {
 				changes += b.Bytes / int64(max(1, len(b.Shards)))
 			}
 		}
-		whole[i] = len(c.Base) == 0 || float64(changes) >= dueAt(c.Shard)*float64(size) ||
+		whole[i] = len(c.Base) == 0 || float64(changes) >= compactionThreshold(c.Shard)*float64(size) ||
 			len(c.Base) >= l.Layers+c.Shard%l.Spread
 	}
 	var read int64
@@ -80,8 +80,8 @@ func (l Limits) Compact(rowBytes int64, shards []Compaction) []bool {
 	return whole
 }
 
-// dueAt returns the fraction of changed data at which a shard is rewritten in full. Multiples of the golden ratio
+// compactionThreshold returns the fraction of changed data at which a shard is rewritten in full. Multiples of the golden ratio
 // modulo 1 spread the shards evenly over [0.5, 1).
-func dueAt(shard int) float64 {
+func compactionThreshold(shard int) float64 {
 	return 0.5 + 0.5*float64(uint32(shard)*2654435769)/(1<<32)
 }

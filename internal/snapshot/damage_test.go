@@ -37,7 +37,7 @@ func committed(t testing.TB) map[string][]byte {
 	defer b.Close()
 	s := small()
 	m := s.manifest(1, s.write(t, b, 1, 2, nil))
-	chain, err := Snapshots(b, "job")
+	chain, err := ManifestChain(b, "job")
 	must(t, err)
 	must(t, Commit(ctx, chain, m))
 	v := testVersion(7)
@@ -47,18 +47,18 @@ func committed(t testing.TB) map[string][]byte {
 
 // readEverything reads the only snapshot and the only version of the test store, and returns the first error.
 func readEverything(b *blob.Bucket) error {
-	chain, err := Snapshots(b, "job")
+	chain, err := ManifestChain(b, "job")
 	if err != nil {
 		return err
 	}
-	_, m, err := Latest(ctx, chain)
+	_, m, err := LatestRecordNumber(ctx, chain)
 	if err != nil {
 		return err
 	}
 	if m == nil {
 		return errors.New("no snapshot")
 	}
-	if err := ReadParts(ctx, b, m.Parts, m.Layout, nil, newCollector(m.Layout, shardsOf(m.Spec))); err != nil {
+	if err := ReadParts(ctx, b, m.Parts, m.Layout, nil, newCollector(m.Layout, shardCount(m.Spec))); err != nil {
 		return err
 	}
 	_, err = ReadVersion(ctx, b, "model", 7)

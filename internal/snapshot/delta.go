@@ -35,9 +35,9 @@ const (
 // errNoDelta reports that a version gets no delta.
 var errNoDelta = errors.New("the versions differ in more than a few rows")
 
-// changes returns the rows in which v differs from the earlier version numbered v.Over. The argument tables holds the
+// changedRows returns the rows in which v differs from the earlier version numbered v.Over. The argument tables holds the
 // tables of v, sorted by id.
-func (v *VersionFiles) changes(ctx context.Context, b *blob.Bucket, tables []Frozen) ([]Frozen, error) {
+func (v *VersionFiles) changedRows(ctx context.Context, b *blob.Bucket, tables []VersionTable) ([]VersionTable, error) {
 	size := 0
 	for _, t := range tables {
 		size += 8*len(t.IDs) + 4*len(t.Weights)
@@ -52,17 +52,17 @@ func (v *VersionFiles) changes(ctx context.Context, b *blob.Bucket, tables []Fro
 	if m.Format == ThinFormat || m.Version.SpecHash != v.Version.SpecHash || m.Version.Lineage != v.Version.Lineage || len(m.Tables) != len(tables) {
 		return nil, errNoDelta
 	}
-	out := make([]Frozen, len(tables))
+	out := make([]VersionTable, len(tables))
 	for i, t := range tables {
 		if !reflect.DeepEqual(m.Tables[i], t.TableSpec) {
 			return nil, errNoDelta
 		}
-		d := differ{new: t, out: Frozen{TableSpec: t.TableSpec}}
+		d := differ{new: t, out: VersionTable{TableSpec: t.TableSpec}}
 		for _, info := range m.Blobs {
 			if info.Kind != KindTable || info.Table != t.Name {
 				continue
 			}
-			if err := d.blob(ctx, b, info); err != nil {
+			if err := d.compareBlob(ctx, b, info); err != nil {
 				return nil, err
 			}
 		}
@@ -76,9 +76,9 @@ func (v *VersionFiles) changes(ctx context.Context, b *blob.Bucket, tables []Fro
 
 // differ collects the new and changed rows of a table while the rows of the old table are streamed in id order.
 type differ struct {
-	new Frozen
+	new VersionTable
 	at  int // index of the next unprocessed row of the new table
-	out Frozen
+	out VersionTable
 }
 
 // addUpTo adds the rows [d.at, end) of the new table to the output. It returns errNoDelta if the output gets too large.
@@ -93,22 +93,22 @@ func (d *differ) addUpTo(end int) error {
 	return nil
 }
 
-func (d *differ) blob(ctx context.Context, b *blob.Bucket, info Blob) error {
-	data, err := fetch(ctx, b, info)
+func (d *differ) compareBlob(ctx context.Context, b *blob.Bucket, info Blob) error {
+	data, err := readVerifiedBlob(ctx, b, info)
 	if err != nil {
 		return err
 	}
 	f, err := openArrow(data, frozenTableSchema(d.new.TableSpec, quant.Float32))
-	for i := 0; err == nil && i < f.batches(); i++ {
+	for i := 0; err == nil && i < f.numBatches(); i++ {
 		err = f.read(i, func(rec arrow.RecordBatch) error {
-			return d.rows(rec.Column(0).(*array.Uint64).Uint64Values(), vectorValues(rec.Column(1), d.new.Dim))
+			return d.compareRows(rec.Column(0).(*array.Uint64).Uint64Values(), vectorValues(rec.Column(1), d.new.Dim))
 		})
 	}
 	return err
 }
 
-// rows compares a batch of the old table's rows with the new table.
-func (d *differ) rows(ids []uint64, weights []float32) error {
+// compareRows compares a batch of the old table's rows with the new table.
+func (d *differ) compareRows(ids []uint64, weights []float32) error {
 	t := &d.new
 	for i, id := range ids {
 		next := d.at
@@ -142,9 +142,9 @@ func (d *Delta) check() error {
 	return nil
 }
 
-// ReadDelta is like ReadVersionBeside, but the returned tables contain only the rows that differ from version
+// ReadDelta is like ReadVersionInBackground, but the returned tables contain only the rows that differ from version
 // m.Delta.Base. m must have a delta.
-func ReadDelta(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
+func ReadDelta(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *BackgroundLoad) (*VersionFiles, error) {
 	part := *m
 	part.Blobs = slices.Clone(m.Delta.Blobs)
 	for _, info := range m.Blobs {

@@ -149,16 +149,16 @@ func (d Digest) String() string {
 func ParseDigest(s string) (Digest, error) {
 	var b [16]byte
 	if len(s) != 2*len(b) {
-		return Digest{}, tidemill.Invalid("digest %q has %d characters", "a digest is 32 hexadecimal digits", Clip(s), len(s))
+		return Digest{}, tidemill.Invalid("digest %q has %d characters", "a digest is 32 hexadecimal digits", TruncateText(s), len(s))
 	}
 	if _, err := hex.Decode(b[:], []byte(s)); err != nil {
-		return Digest{}, tidemill.Invalid("digest %q is not hexadecimal", "a digest is 32 hexadecimal digits", Clip(s))
+		return Digest{}, tidemill.Invalid("digest %q is not hexadecimal", "a digest is 32 hexadecimal digits", TruncateText(s))
 	}
 	return Digest{binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[:])}, nil
 }
 
-// Clip truncates untrusted text for use in an error message.
-func Clip(s string) string {
+// TruncateText truncates untrusted text for use in an error message.
+func TruncateText(s string) string {
 	if len(s) > 64 {
 		return s[:64] + "…"
 	}

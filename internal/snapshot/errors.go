@@ -55,7 +55,7 @@ var kinds = []error{
 	tidemill.ErrUnavailable, tidemill.ErrDenied,
 }
 
-// Corrupt returns an error that names the blob, describes the damage and wraps tidemill.ErrCorrupt.
-func Corrupt(name, format string, args ...any) error {
+// CorruptError returns an error that names the blob, describes the damage and wraps tidemill.ErrCorrupt.
+func CorruptError(name, format string, args ...any) error {
 	return fmt.Errorf("blob %s is %w: %s", name, tidemill.ErrCorrupt, fmt.Sprintf(format, args...))
 }

@@ -42,7 +42,7 @@ func Export(ctx context.Context, b *blob.Bucket, m *Manifest) (*VersionFiles, er
 		return nil, err
 	}
 	for i := range e.files.Tables {
-		r := e.merged(i)
+		r := e.mergedRows(i)
 		e.files.Tables[i].IDs, e.files.Tables[i].Weights = r.IDs, r.Values
 	}
 	return e.files, e.files.readGraph(ctx, b)
@@ -65,7 +65,7 @@ func newExporter(m *Manifest) (*exporter, error) {
 		SchemaIPC: m.Schema,
 	}}
 	if !m.Spec.Label.Delay.IsZero() && len(m.Metrics) > 0 {
-		e.files.Version.Baseline, _ = m.Prior(max(1, len(m.Spec.Label.Classes)))
+		e.files.Version.Baseline, _ = m.BaselinePrediction(max(1, len(m.Spec.Label.Classes)))
 	}
 	if a := m.Spec.Optimizer.Average; a != nil {
 		e.decay, e.averaged = a.Decay, true
@@ -77,7 +77,7 @@ func newExporter(m *Manifest) (*exporter, error) {
 		if t.Average && !e.averaged {
 			return nil, errNoDecay("table", t.Name)
 		}
-		e.files.Tables = append(e.files.Tables, Frozen{TableSpec: t.TableSpec})
+		e.files.Tables = append(e.files.Tables, VersionTable{TableSpec: t.TableSpec})
 		e.layered, e.wholeIDs = append(e.layered, map[int]bool{}), append(e.wholeIDs, map[int][]uint64{})
 	}
 	n := len(e.files.Tables)
@@ -168,8 +168,8 @@ type exporter struct {
 	wholeIDs []map[int][]uint64 // sorted ids of each shard that is read in full; set only if rows may have been deleted (see mayLoseRows)
 }
 
-// age returns the number of examples trained since an average was last caught up.
-func (e *exporter) age(at uint64) (uint64, error) {
+// examplesSinceAveraged returns the number of examples trained since an average was last caught up.
+func (e *exporter) examplesSinceAveraged(at uint64) (uint64, error) {
 	if at > e.examples {
 		return 0, fmt.Errorf("snapshot is %w: an average was updated at example %d, but the snapshot has only %d examples", tidemill.ErrCorrupt, at, e.examples)
 	}
@@ -183,9 +183,9 @@ func (e *exporter) Rows(shard, table int, ids []uint64, rows []float32) error {
 	if table >= len(e.files.Tables) {
 		return nil
 	}
-	run, err := e.weights(table, ids, rows)
+	run, err := e.servingWeights(table, ids, rows)
 	if old := e.old[table]; err == nil && old != nil && e.onlyDiffering {
-		run = run.Differing(old)
+		run = run.ChangedFrom(old)
 	}
 	if e.mayLoseRows(table) {
 		e.wholeIDs[table][shard] = append(e.wholeIDs[table][shard], ids...)
@@ -194,8 +194,8 @@ func (e *exporter) Rows(shard, table int, ids []uint64, rows []float32) error {
 	return err
 }
 
-// weights returns a copy of the weights to serve, extracted from rows of a snapshot's table.
-func (e *exporter) weights(table int, ids []uint64, rows []float32) (sparse.Rows, error) {
+// servingWeights returns a copy of the weights to serve, extracted from rows of a snapshot's table.
+func (e *exporter) servingWeights(table int, ids []uint64, rows []float32) (sparse.Rows, error) {
 	t := &e.layout.Tables[table]
 	run, width := sparse.Rows{Dim: t.Dim, IDs: slices.Clone(ids), Values: make([]float32, len(ids)*t.Dim)}, t.Width()
 	for i := range ids {
@@ -204,11 +204,11 @@ func (e *exporter) weights(table int, ids []uint64, rows []float32) (sparse.Rows
 			copy(w, t.Weight(row))
 			continue
 		}
-		age, err := e.age(t.At(row))
+		age, err := e.examplesSinceAveraged(t.AveragedAt(row))
 		if err != nil {
 			return run, err
 		}
-		CatchUp(w, t.Weight(row), t.AverageOf(row), e.decay, age)
+		CatchUp(w, t.Weight(row), t.AveragedWeights(row), e.decay, age)
 	}
 	format, _ := quant.Parse(t.Values)
 	if e.pack && !t.Average {
@@ -226,7 +226,7 @@ func (e *exporter) Block(shard int, b Block) error {
 		copy(dst, b.Weight)
 		return nil
 	}
-	age, err := e.age(b.At)
+	age, err := e.examplesSinceAveraged(b.At)
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ func TestManifestFormat(t *testing.T) {
 		{table: TableLayout{Lasts: 1}, lanes: tidemill.Cut{0}, given: WholeSumsFormat, want: 6},
 	} {
 		m := Manifest{Format: c.given, Lanes: c.lanes, Layout: Layout{Tables: []TableLayout{c.table}}}
-		if got := m.format(); got != c.want {
+		if got := m.minFormat(); got != c.want {
 			t.Errorf("%+v: format %d", c, got)
 		}
 	}

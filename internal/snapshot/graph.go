@@ -36,7 +36,7 @@ const (
 // been garbage-collected before.
 func graphName(sum string, taken int) (string, error) {
 	if raw, err := hex.DecodeString(sum); err != nil || len(raw) != sha256.Size || hex.EncodeToString(raw) != sum {
-		return "", tidemill.Invalid("graph %q", "a graph is named by the 64 hexadecimal digits of its SHA-256", Clip(sum))
+		return "", tidemill.Invalid("graph %q", "a graph is named by the 64 hexadecimal digits of its SHA-256", TruncateText(sum))
 	}
 	if taken > 0 {
 		return fmt.Sprintf("%s%s-%d", graphPrefix, sum, taken), nil
@@ -119,8 +119,8 @@ func readGraphFile(ctx context.Context, b *blob.Bucket, name string) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
-	if got := sha256.Sum256(data); hex.EncodeToString(got[:]) != sumOf(name) {
-		return nil, Corrupt(name+graphSuffix, "its bytes have SHA-256 %x", got)
+	if got := sha256.Sum256(data); hex.EncodeToString(got[:]) != graphChecksum(name) {
+		return nil, CorruptError(name+graphSuffix, "its bytes have SHA-256 %x", got)
 	}
 	return data, nil
 }

@@ -211,7 +211,7 @@ func TestGraphsInUseStay(t *testing.T) {
 			r.Fatal(err)
 		}
 		for name := range blobs {
-			if base, ok := strings.CutSuffix(name, graphSuffix); ok && !records[sumOf(base)] {
+			if base, ok := strings.CutSuffix(name, graphSuffix); ok && !records[graphChecksum(base)] {
 				r.Fatalf("%s is left\n%s", name, strings.Join(trace, "\n"))
 			}
 		}
@@ -236,7 +236,7 @@ func TestGraphsOfWhatIsKept(t *testing.T) {
 	of := func(sum string) tidemill.Spec {
 		return tidemill.Spec{Architecture: tidemill.Architecture{Kind: tidemill.Graph, Graph: sum}}
 	}
-	chain, err := Snapshots(b, "job")
+	chain, err := ManifestChain(b, "job")
 	must(t, err)
 	trained := randomState(1, 5)
 	m := trained.manifest(1, trained.write(t, b, 1, 1, rand.New(rand.NewPCG(1, 1))))

@@ -45,7 +45,7 @@ type Manifest struct {
 	Schedule Schedule `json:"schedule,omitempty"`
 	// Lanes is set if the job merges its partitions into one log and divides that among parallel readers, called lanes.
 	// It holds each lane's offset at Cut, like Assignment.Lanes. The partition numbers in Schedule then denote lanes
-	// and partitions of other topics (see order.Parts). Order refers to the file with the row order of the rounds in
+	// and partitions of other topics (see order.PartMap). Order refers to the file with the row order of the rounds in
 	// Schedule, if there were any.
 	Lanes tidemill.Cut `json:"lanes,omitempty"`
 	Order *OrderFile   `json:"order,omitempty"`
@@ -80,7 +80,7 @@ type Fence struct {
 	Since int64 `json:"since,omitempty"`
 }
 
-// FencesAfter returns the value of Fence.Since for the next fence. m is the manifest that Latest returned, and may be
+// FencesAfter returns the value of Fence.Since for the next fence. m is the manifest that LatestRecordNumber returned, and may be
 // nil.
 func FencesAfter(m *Manifest) int64 {
 	if m == nil {
@@ -128,7 +128,7 @@ type Line struct {
 // RetiredFeature is a feature that a spec no longer has.
 type RetiredFeature struct {
 	Name  string   `json:"name"`
-	Means []string `json:"means"` // the feature's meaning, as described by feature.Sense
+	Means []string `json:"means"` // the feature's meaning, as described by feature.Meaning
 }
 
 // BadRow is a row that training skipped.
@@ -153,9 +153,9 @@ func (m *Manifest) Bad() int64 {
 	return n
 }
 
-// Prior returns the constant baseline's prediction for each output, based on the labels so far, and the total weight of
+// BaselinePrediction returns the constant baseline's prediction for each output, based on the labels so far, and the total weight of
 // their examples.
-func (m *Manifest) Prior(outputs int) (values []float32, weight float64) {
+func (m *Manifest) BaselinePrediction(outputs int) (values []float32, weight float64) {
 	values = make([]float32, outputs)
 	for k := range values {
 		values[k] = float32(m.Metrics[priorMetric(k)])
@@ -166,7 +166,7 @@ func (m *Manifest) Prior(outputs int) (values []float32, weight float64) {
 	return values, weight
 }
 
-// SetPrior stores the values that Prior returns in m.Metrics.
+// SetPrior stores the values that BaselinePrediction returns in m.Metrics.
 func (m *Manifest) SetPrior(values []float32, weight float64) {
 	for k, v := range values {
 		m.Metrics[priorMetric(k)] = float64(v)
@@ -224,7 +224,7 @@ func (m *Manifest) Validate() error {
 	if _, err := checkParts(m.Parts, func(int) bool { return false }); err != nil {
 		return tidemill.Invalid("manifest %d: %v", "give each shard in one part", m.Number, err)
 	}
-	if n, v := countShards(m.Parts, shardsOf(m.Spec)), shardsOf(m.Spec); n != v {
+	if n, v := countShards(m.Parts, shardCount(m.Spec)), shardCount(m.Spec); n != v {
 		return tidemill.Invalid("manifest %d holds %d shards of %d", "wait for the parts of all shards", m.Number, n, v)
 	}
 	for i, p := range m.Parts {
@@ -242,8 +242,8 @@ func (m *Manifest) Validate() error {
 	return nil
 }
 
-// shardsOf returns the number of shards of a spec.
-func shardsOf(s tidemill.Spec) int {
+// shardCount returns the number of shards of a spec.
+func shardCount(s tidemill.Spec) int {
 	if s.Shards == 0 {
 		return tidemill.DefaultShards
 	}
@@ -285,10 +285,10 @@ func SumParts(parts []Part) Digest {
 	return d
 }
 
-// format returns the lowest format that can hold m. The layout does not show whether windowed sums are stored as
+// minFormat returns the lowest format that can hold m. The layout does not show whether windowed sums are stored as
 // integers, so the writer indicates that by setting Format to WholeSumsFormat.
-func (m *Manifest) format() int {
-	n := m.Layout.format()
+func (m *Manifest) minFormat() int {
+	n := m.Layout.minManifestFormat()
 	switch {
 	case len(m.Lanes) > 0:
 		return lanesFormat
@@ -302,17 +302,17 @@ func (m *Manifest) format() int {
 // Validate fails, and does not modify m.
 func (m *Manifest) Encode() ([]byte, error) {
 	out := *m
-	out.Format = m.format()
+	out.Format = m.minFormat()
 	out.Created = m.Created.Round(0).UTC()
 	if err := out.Validate(); err != nil {
 		return nil, err
 	}
-	out.Metrics = Finite(m.Metrics)
+	out.Metrics = WithoutNonFinite(m.Metrics)
 	return Seal(&out)
 }
 
-// Finite returns a copy of m without NaN and infinite values, which JSON cannot represent.
-func Finite(m map[string]float64) map[string]float64 {
+// WithoutNonFinite returns a copy of m without NaN and infinite values, which JSON cannot represent.
+func WithoutNonFinite(m map[string]float64) map[string]float64 {
 	if m == nil {
 		return nil
 	}
@@ -374,14 +374,14 @@ func decodeRecord(c *Chain, n int64, data []byte) (*Manifest, error) {
 		return nil, fmt.Errorf("blob %s: %w", c.Name(n), err)
 	}
 	if m.Number != n {
-		return nil, Corrupt(c.Name(n), "it contains record number %d", m.Number)
+		return nil, CorruptError(c.Name(n), "it contains record number %d", m.Number)
 	}
 	return m, nil
 }
 
-// Latest returns the number of a job's last record, or 0 if there is none. It also returns the last manifest that is
+// LatestRecordNumber returns the number of a job's last record, or 0 if there is none. It also returns the last manifest that is
 // not a fence, which is the state to restore, or nil if there is none yet.
-func Latest(ctx context.Context, c *Chain) (last int64, m *Manifest, err error) {
+func LatestRecordNumber(ctx context.Context, c *Chain) (last int64, m *Manifest, err error) {
 	last, data, err := c.Last(ctx)
 	if err != nil || last == 0 {
 		return 0, nil, err

@@ -16,7 +16,7 @@ import (
 // many of its size exist.
 func mergeFrom(shard int, base []Blob) int {
 	rows := func(i int) int64 {
-		n, _ := base[i].rowsOf(shard)
+		n, _ := base[i].shardRowCount(shard)
 		return n
 	}
 	from, sum := len(base), int64(0)

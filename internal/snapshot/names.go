@@ -14,7 +14,7 @@ import (
 // name, for the error message.
 func CheckName(what, s string) error {
 	if s == "" || len(s) > 128 || s == "." || s == ".." || strings.ContainsFunc(s, func(r rune) bool { return !isNameChar(r) }) {
-		return tidemill.Invalid("%s name %q", "use 1 to 128 letters, digits, '_', '-' and '.'", what, Clip(s))
+		return tidemill.Invalid("%s name %q", "use 1 to 128 letters, digits, '_', '-' and '.'", what, TruncateText(s))
 	}
 	return nil
 }
@@ -98,8 +98,8 @@ func (p PartName) Prefix() (string, error) {
 	return fmt.Sprintf("jobs/%s/snapshot/%s/g%d-e%d-a%d-%s-", p.Job, Number(p.Number), p.Generation, p.Epoch, p.Attempt, p.Member), nil
 }
 
-// Snapshots returns the chain of a job's manifests.
-func Snapshots(b *blob.Bucket, job string) (*Chain, error) {
+// ManifestChain returns the chain of a job's manifests.
+func ManifestChain(b *blob.Bucket, job string) (*Chain, error) {
 	if err := CheckName("job", job); err != nil {
 		return nil, err
 	}

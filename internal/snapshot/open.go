@@ -48,7 +48,7 @@ func storeKinds() []storeKind {
 		{scheme: "mem", open: openMemory},
 	}
 	for _, s := range cloudblob.Schemes() {
-		all = append(all, storeKind{scheme: s, form: s + "://BUCKET/PREFIX", options: true, open: cloudblob.OpenFor})
+		all = append(all, storeKind{scheme: s, form: s + "://BUCKET/PREFIX", options: true, open: cloudblob.OpenForAccess})
 	}
 	return all
 }
@@ -89,7 +89,7 @@ func OpenBucketFor(ctx context.Context, storeURL string, access Access) (*blob.B
 		return nil, tidemill.Invalid("a %s store takes no user, query or fragment", remedy, u.Scheme)
 	}
 	if at < 0 {
-		return nil, tidemill.Invalid("stores of kind %q are not supported", remedy, Clip(u.Scheme))
+		return nil, tidemill.Invalid("stores of kind %q are not supported", remedy, TruncateText(u.Scheme))
 	}
 	return all[at].open(ctx, u, access)
 }

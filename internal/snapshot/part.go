@@ -65,7 +65,7 @@ const (
 )
 
 // WritePart writes the state of shards under prefix, and returns the Part for the manifest. Rows in a table's base are
-// not written again, unless the shard has so many changes that it is rewritten in full (see Limits.Compact) or its
+// not written again, unless the shard has so many changes that it is rewritten in full (see CompactionLimits.Compact) or its
 // layers are merged (see mergeLayers). Tables are split into blobs of about groupBytes. All dense tensors go into one
 // blob, and all aux entries into another.
 //
@@ -160,7 +160,7 @@ func (p *Part) Rows(shard int, table string) int {
 	var most int64
 	for _, b := range p.Blobs {
 		if b.Kind == KindTable && b.Table == table {
-			n, _ := b.rowsOf(shard)
+			n, _ := b.shardRowCount(shard)
 			most = max(most, n)
 		}
 	}
@@ -182,7 +182,7 @@ func writeDense(out *arrowBlob, l Layout, shards []ShardImage, digests []Digest)
 			return a.Block - b.Block
 		})
 		for _, k := range blocks {
-			if err := l.check(k); err != nil {
+			if err := l.checkBlob(k); err != nil {
 				return tidemill.Invalid("shard %d: %v", "give blocks that match the layout", s.Shard, err)
 			}
 			if seen[key{k.Tensor, k.Block}] {
@@ -192,7 +192,7 @@ func writeDense(out *arrowBlob, l Layout, shards []ShardImage, digests []Digest)
 			digests[i].AddBlock(tidemill.Hash(l.Tensors[k.Tensor].Name), k)
 		}
 		for chunk := range slices.Chunk(blocks, denseBatch) {
-			if err := out.batch(s.Shard, denseColumns(l, s.Shard, chunk)...); err != nil {
+			if err := out.writeBatch(s.Shard, denseColumns(l, s.Shard, chunk)...); err != nil {
 				return err
 			}
 		}
@@ -215,8 +215,8 @@ func denseColumns(l Layout, shard int, blocks []Block) []arrow.Array {
 		block[i], first[i], at[i] = int32(k.Block), int64(k.Block)*tidemill.BlockSize, k.At
 		weight[i], state[i], average[i] = k.Weight, k.State, k.Average
 	}
-	return []arrow.Array{uint16s(shards), texts(arrow.BinaryTypes.String, names...), int32s(block), int64s(first),
-		lists(weight), lists(state), lists(average), uint64s(at)}
+	return []arrow.Array{uint16Array(shards), textArray(arrow.BinaryTypes.String, names...), int32Array(block), int64Array(first),
+		floatListArray(weight), floatListArray(state), floatListArray(average), uint64Array(at)}
 }
 
 // writeAux writes the aux entries, one per record batch. The 2 GiB limit of an Arrow binary column then applies to each
@@ -226,13 +226,13 @@ func writeAux(out *arrowBlob, shards []ShardImage, digests []Digest) error {
 		for _, name := range slices.Sorted(maps.Keys(s.Aux)) {
 			data := s.Aux[name]
 			if name == "" || len(name) > 256 || !utf8.ValidString(name) || int64(len(data)) > maxAux {
-				return tidemill.Invalid("aux %q of shard %d has %d bytes", "name it with 1 to 256 bytes of UTF-8 and keep it below 1 GiB", Clip(name), s.Shard, len(data))
+				return tidemill.Invalid("aux %q of shard %d has %d bytes", "name it with 1 to 256 bytes of UTF-8 and keep it below 1 GiB", TruncateText(name), s.Shard, len(data))
 			}
 			if name == AuxTransforms {
 				digests[i].AddAux(name, data)
 			}
-			err := out.batch(s.Shard, uint16s([]uint16{uint16(s.Shard)}),
-				texts(arrow.BinaryTypes.String, []byte(name)), texts(arrow.BinaryTypes.Binary, data))
+			err := out.writeBatch(s.Shard, uint16Array([]uint16{uint16(s.Shard)}),
+				textArray(arrow.BinaryTypes.String, []byte(name)), textArray(arrow.BinaryTypes.Binary, data))
 			if err != nil {
 				return err
 			}

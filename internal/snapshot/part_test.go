@@ -310,7 +310,7 @@ func FuzzReadParts(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte, kind, table string) {
 		// Treat the bytes as verified. Decoding must either fail or deliver values that fit the layout.
 		info := Blob{Name: "x", Kind: kind, Table: table, Bytes: int64(len(data)), Shards: []int{0, 1, 2, 3, 4, 5}}
-		err := deliver(ctx, info, data, l, all, newCollector(l, 6))
+		err := decodeBlobToSink(ctx, info, data, l, all, newCollector(l, 6))
 		if err != nil && !errors.Is(err, tidemill.ErrCorrupt) && !strings.Contains(err.Error(), "twice") {
 			t.Fatalf("error %v", err)
 		}

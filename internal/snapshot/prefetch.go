@@ -45,7 +45,7 @@ func (s *prefetcher) fetch(ctx context.Context, i int, reserved int64) bool {
 		return false
 	}
 	it.reserved = reserved
-	it.data, it.err = fetch(ctx, s.bucket, s.blobs[i])
+	it.data, it.err = readVerifiedBlob(ctx, s.bucket, s.blobs[i])
 	close(it.ready)
 	return true
 }

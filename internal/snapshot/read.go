@@ -85,7 +85,7 @@ func deliverAll(ctx context.Context, s *prefetcher, l Layout, want func(shard in
 		}
 		table := slices.IndexFunc(l.Tables, func(t TableLayout) bool { return t.Name == info.Table })
 		if table < 0 {
-			return Corrupt(info.Name, "it holds table %q, which the layout lacks", Clip(info.Table))
+			return CorruptError(info.Name, "it holds table %q, which the layout lacks", TruncateText(info.Table))
 		}
 		tables[table] = append(tables[table], newLayer(info, func(ctx context.Context) ([]byte, error) { return s.take(ctx, i) }))
 	}
@@ -103,7 +103,7 @@ func deliverAll(ctx context.Context, s *prefetcher, l Layout, want func(shard in
 		if err != nil {
 			return err
 		}
-		if err := deliver(ctx, info, data, l, want, sink); err != nil {
+		if err := decodeBlobToSink(ctx, info, data, l, want, sink); err != nil {
 			return err
 		}
 	}
@@ -126,14 +126,14 @@ func checkParts(parts []Part, want func(int) bool) ([]Blob, error) {
 		for _, info := range p.Blobs {
 			for i, s := range info.Shards {
 				if !mine[s] {
-					return nil, Corrupt(info.Name, "it holds shard %d, which its part does not list", s)
+					return nil, CorruptError(info.Name, "it holds shard %d, which its part does not list", s)
 				}
 				if i > 0 && s <= info.Shards[i-1] {
-					return nil, Corrupt(info.Name, "its shards are not ascending")
+					return nil, CorruptError(info.Name, "its shards are not ascending")
 				}
 			}
 			if n := len(info.ShardRows); n != 0 && n != len(info.Shards) {
-				return nil, Corrupt(info.Name, "it lists %d shards but %d row counts", len(info.Shards), n)
+				return nil, CorruptError(info.Name, "it lists %d shards but %d row counts", len(info.Shards), n)
 			}
 			if slices.ContainsFunc(info.Shards, want) {
 				out = append(out, info)
@@ -143,15 +143,15 @@ func checkParts(parts []Part, want func(int) bool) ([]Blob, error) {
 	return out, nil
 }
 
-// deliver decodes a single verified blob, without merging layers, and passes its contents to sink.
-func deliver(ctx context.Context, info Blob, data []byte, l Layout, want func(int) bool, sink Sink) error {
+// decodeBlobToSink decodes a single verified blob, without merging layers, and passes its contents to sink.
+func decodeBlobToSink(ctx context.Context, info Blob, data []byte, l Layout, want func(int) bool, sink Sink) error {
 	var rows int64
 	var err error
 	switch info.Kind {
 	case KindTable:
 		table := slices.IndexFunc(l.Tables, func(t TableLayout) bool { return t.Name == info.Table })
 		if table < 0 {
-			return Corrupt(info.Name, "it holds table %q, which the layout lacks", Clip(info.Table))
+			return CorruptError(info.Name, "it holds table %q, which the layout lacks", TruncateText(info.Table))
 		}
 		layers := []*layer{newLayer(info, func(context.Context) ([]byte, error) { return data, nil })}
 		r := tableReader{t: l.Tables[table], table: table, layers: layers, sink: sink}
@@ -161,10 +161,10 @@ func deliver(ctx context.Context, info Blob, data []byte, l Layout, want func(in
 	case KindAux:
 		rows, err = readAux(ctx, info, data, want, sink)
 	default:
-		return Corrupt(info.Name, "unknown blob kind %q", Clip(info.Kind))
+		return CorruptError(info.Name, "unknown blob kind %q", TruncateText(info.Kind))
 	}
 	if err == nil && rows != info.Rows {
-		return Corrupt(info.Name, "it has %d rows, but %d were written", rows, info.Rows)
+		return CorruptError(info.Name, "it has %d rows, but %d were written", rows, info.Rows)
 	}
 	return err
 }
@@ -173,7 +173,7 @@ func deliver(ctx context.Context, info Blob, data []byte, l Layout, want func(in
 func readDense(ctx context.Context, info Blob, data []byte, l Layout, want func(int) bool, sink Sink) (int64, error) {
 	f, err := openArrow(data, denseSchema())
 	if err != nil {
-		return 0, Corrupt(info.Name, "%v", err)
+		return 0, CorruptError(info.Name, "%v", err)
 	}
 	position := map[string]int{}
 	for i, t := range l.Tensors {
@@ -182,7 +182,7 @@ func readDense(ctx context.Context, info Blob, data []byte, l Layout, want func(
 	var total int64
 	var shards []uint16
 	var blocks []Block
-	for i := range f.batches() {
+	for i := range f.numBatches() {
 		if err := ctx.Err(); err != nil {
 			return 0, err
 		}
@@ -192,7 +192,7 @@ func readDense(ctx context.Context, info Blob, data []byte, l Layout, want func(
 			return err
 		})
 		if err != nil {
-			return 0, Corrupt(info.Name, "%v", err)
+			return 0, CorruptError(info.Name, "%v", err)
 		}
 		total += int64(len(blocks))
 		for i, b := range blocks {
@@ -201,7 +201,7 @@ func readDense(ctx context.Context, info Blob, data []byte, l Layout, want func(
 				continue
 			}
 			if !slices.Contains(info.Shards, s) {
-				return 0, Corrupt(info.Name, "it holds shard %d, which its manifest entry does not list", s)
+				return 0, CorruptError(info.Name, "it holds shard %d, which its manifest entry does not list", s)
 			}
 			if err := sink.Block(s, b); err != nil {
 				return 0, err
@@ -219,11 +219,11 @@ func decodeBlocks(dst []Block, rec arrow.RecordBatch, l Layout, position map[str
 	for i := range int(rec.NumRows()) {
 		tensor, ok := position[names.Value(i)]
 		if !ok {
-			return nil, fmt.Errorf("it holds tensor %q, which the layout lacks", Clip(names.Value(i)))
+			return nil, fmt.Errorf("it holds tensor %q, which the layout lacks", TruncateText(names.Value(i)))
 		}
 		b := Block{Tensor: tensor, Block: int(block[i]), At: at[i],
 			Weight: listValues(rec.Column(4), i), State: listValues(rec.Column(5), i), Average: listValues(rec.Column(6), i)}
-		if err := l.check(b); err != nil {
+		if err := l.checkBlob(b); err != nil {
 			return nil, err
 		}
 		if first[i] != int64(b.Block)*tidemill.BlockSize {
@@ -238,7 +238,7 @@ func decodeBlocks(dst []Block, rec arrow.RecordBatch, l Layout, position map[str
 func readAux(ctx context.Context, info Blob, data []byte, want func(int) bool, sink Sink) (int64, error) {
 	f, err := openArrow(data, auxSchema())
 	if err != nil {
-		return 0, Corrupt(info.Name, "%v", err)
+		return 0, CorruptError(info.Name, "%v", err)
 	}
 	type entry struct {
 		shard int
@@ -247,7 +247,7 @@ func readAux(ctx context.Context, info Blob, data []byte, want func(int) bool, s
 	}
 	var total int64
 	var entries []entry
-	for i := range f.batches() {
+	for i := range f.numBatches() {
 		if err := ctx.Err(); err != nil {
 			return 0, err
 		}
@@ -260,7 +260,7 @@ func readAux(ctx context.Context, info Blob, data []byte, want func(int) bool, s
 			return nil
 		})
 		if err != nil {
-			return 0, Corrupt(info.Name, "%v", err)
+			return 0, CorruptError(info.Name, "%v", err)
 		}
 		total += int64(len(entries))
 		for _, e := range entries {
@@ -268,7 +268,7 @@ func readAux(ctx context.Context, info Blob, data []byte, want func(int) bool, s
 				continue
 			}
 			if !slices.Contains(info.Shards, e.shard) {
-				return 0, Corrupt(info.Name, "it holds shard %d, which its manifest entry does not list", e.shard)
+				return 0, CorruptError(info.Name, "it holds shard %d, which its manifest entry does not list", e.shard)
 			}
 			// Copy the entry, so that the sink does not keep the whole file in memory.
 			if err := sink.Aux(e.shard, strings.Clone(e.name), slices.Clone(e.data)); err != nil {

@@ -42,13 +42,13 @@ func rotStore(t *testing.T, dir string) {
 		_, err = registry.WriteDecision(ctx, b, tidemill.Decision{Model: "model", Version: 7, Decision: d, Reason: "rows are missing"})
 		must(err)
 	}
-	champions, err := registry.Champions(b, "model")
+	champions, err := registry.ChampionChain(b, "model")
 	must(err)
 	for n := int64(1); n <= 2; n++ {
 		must(registry.AppendChampion(ctx, champions, tidemill.Champion{Model: "model", Seq: n, Version: n + 5, Kind: "gate"}))
 	}
 	none := func(context.Context) (map[string]bool, error) { return nil, nil }
-	versions := func(ctx context.Context) (map[string]bool, error) { return registry.Graphs(ctx, b) }
+	versions := func(ctx context.Context) (map[string]bool, error) { return registry.GraphsInUse(ctx, b) }
 	if removed, err := snapshot.CollectGraphs(ctx, b, none, versions, "t", time.Unix(1, 0)); err != nil || removed != 1 {
 		t.Fatalf("%d graph files were removed: %v", removed, err)
 	}
@@ -64,7 +64,7 @@ func verify(t *testing.T, dir string) (r *inspect.Report, newest int64, err erro
 		return nil, 0, err
 	}
 	defer b.Close()
-	if r, err = inspect.Look(t.Context(), b, inspect.Options{Verify: true}); err != nil {
+	if r, err = inspect.ScanStore(t.Context(), b, inspect.Options{Verify: true}); err != nil {
 		t.Fatal(err)
 	}
 	m, _, err := snapshot.NewestIntact(t.Context(), b, "job")

@@ -28,10 +28,10 @@ func RotStore(t *testing.T, dir string) {
 	width := s.layout.Tables[0].Width()
 	for id := range uint64(300) {
 		row := values(rng, width)
-		s.layout.Tables[0].PutAt(row, 5)
+		s.layout.Tables[0].SetAveragedAt(row, 5)
 		s.rows[0][tidemill.ShardOf(id, 2)][id] = row
 	}
-	chain, err := Snapshots(b, "job")
+	chain, err := ManifestChain(b, "job")
 	must(t, err)
 	must(t, Commit(ctx, chain, s.manifest(1, s.write(t, b, 1, 1, nil))))
 	graph := func(content string) string {
@@ -85,10 +85,10 @@ func RotStore(t *testing.T, dir string) {
 	}
 	_, err = NewSavepoint(ctx, b, first, "kept", "me", "", time.Unix(1, 0))
 	must(t, err)
-	taken, err := collections(b, "job")
+	taken, err := collectionChain(b, "job")
 	must(t, err)
 	for n := int64(1); n <= 2; n++ { // write two collection records, as if a collector had stopped before it removed the first
-		record, err := Seal(&collectionRecord{Format: collectionFormat, Job: "job", Collection: Collection{Below: 1, Snapshots: []int64{1}}, By: "t"})
+		record, err := Seal(&collectionRecord{Format: collectionFormat, Job: "job", CollectedSet: CollectedSet{Below: 1, Snapshots: []int64{1}}, By: "t"})
 		must(t, err)
 		must(t, taken.Append(ctx, n, record))
 	}

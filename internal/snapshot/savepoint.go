@@ -81,7 +81,7 @@ func NewSavepoint(ctx context.Context, b *blob.Bucket, m *Manifest, name, by, wh
 		return Savepoint{}, tidemill.Invalid("record %d of job %s is a fence, not a snapshot", "choose a snapshot", m.Number, m.Job)
 	}
 	s := Savepoint{
-		Format: m.format(), Job: m.Job, Name: name, Snapshot: m.Number, Lineage: m.Lineage, Model: m.Model, SpecHash: m.SpecHash,
+		Format: m.minFormat(), Job: m.Job, Name: name, Snapshot: m.Number, Lineage: m.Lineage, Model: m.Model, SpecHash: m.SpecHash,
 		Cut: m.Cut.Clone(), Examples: m.Examples, Digest: m.Digest, By: by, Why: why, Created: at.Round(0).UTC(),
 	}
 	key, err := savepointName(s.Job, s.Name)
@@ -107,7 +107,7 @@ func stillWhole(ctx context.Context, b *blob.Bucket, m *Manifest) error {
 	if err := CheckKept(ctx, b, m.Job, m.Number); err != nil {
 		return err
 	}
-	c, err := Snapshots(b, m.Job)
+	c, err := ManifestChain(b, m.Job)
 	if err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func decodeSavepoint(key string, data []byte, job, name string) (Savepoint, erro
 		return s, (&Manifest{Format: s.Format}).Validate()
 	}
 	if s.Job != job || s.Name != name || s.Snapshot < 1 || s.Snapshot > maxNumber {
-		return s, Corrupt(key, "it contains savepoint %q of job %q, snapshot %d", Clip(s.Name), Clip(s.Job), s.Snapshot)
+		return s, CorruptError(key, "it contains savepoint %q of job %q, snapshot %d", TruncateText(s.Name), TruncateText(s.Job), s.Snapshot)
 	}
 	return s, nil
 }

@@ -19,7 +19,7 @@ func TestSavepoints(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
 	s := oneTable(3)
-	chain, err := Snapshots(b, "job")
+	chain, err := ManifestChain(b, "job")
 	must(t, err)
 	var all []*Manifest
 	for n := int64(1); n <= 3; n++ {
@@ -36,7 +36,7 @@ func TestSavepoints(t *testing.T) {
 		t.Errorf("savepoint %+v", early)
 	}
 	// An older program that can read the snapshot must be able to list its savepoints.
-	if want := all[0].format(); early.Format != want || want == Format {
+	if want := all[0].minFormat(); early.Format != want || want == Format {
 		t.Errorf("the savepoint has format %d, its snapshot %d, and the newest is %d", early.Format, want, Format)
 	}
 	if _, err := NewSavepoint(ctx, b, all[1], "a-late", "bob", "", at); !errors.Is(err, tidemill.ErrExists) {
@@ -81,7 +81,7 @@ func TestSavepointOfWhatIsGone(t *testing.T) {
 		b := memblob.OpenBucket(nil)
 		defer b.Close()
 		s := oneTable(3)
-		chain, err := Snapshots(b, "job")
+		chain, err := ManifestChain(b, "job")
 		must(t, err)
 		m := s.manifest(1, s.write(t, b, 1, 1, nil))
 		must(t, Commit(ctx, chain, m))
@@ -111,7 +111,7 @@ func TestDamagedSavepoint(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
 	s := oneTable(2)
-	chain, err := Snapshots(b, "job")
+	chain, err := ManifestChain(b, "job")
 	must(t, err)
 	m := s.manifest(1, s.write(t, b, 1, 1, nil))
 	must(t, Commit(ctx, chain, m))

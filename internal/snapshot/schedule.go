@@ -35,7 +35,7 @@ func (s Schedule) Append(round int64, steps []Step) Schedule {
 		return s
 	}
 	if len(s) > 0 {
-		if r := &s[len(s)-1]; r.continues(round, steps) {
+		if r := &s[len(s)-1]; r.isContinuedBy(round, steps) {
 			r.Rounds++
 			for i, step := range steps {
 				r.Steps[i].Next = step.Next
@@ -46,9 +46,9 @@ func (s Schedule) Append(round int64, steps []Step) Schedule {
 	return append(s, Run{Round: round, Rounds: 1, Steps: slices.Clone(steps)})
 }
 
-// continues reports whether the given round extends r: it must be the next round, with adjacent batches of the same
+// isContinuedBy reports whether the given round extends r: it must be the next round, with adjacent batches of the same
 // partitions and sizes.
-func (r *Run) continues(round int64, steps []Step) bool {
+func (r *Run) isContinuedBy(round int64, steps []Step) bool {
 	if round != r.Round+r.Rounds || len(steps) != len(r.Steps) {
 		return false
 	}

@@ -27,7 +27,7 @@ type VersionFiles struct {
 	Spec    tidemill.Spec
 	// SchemaIPC is the topic's Arrow schema, an IPC stream without batches.
 	SchemaIPC  []byte
-	Tables     []Frozen       // sparse tables, in layout order
+	Tables     []VersionTable // sparse tables, in layout order
 	Tensors    []FrozenTensor // dense tensors, in layout order
 	Transforms []byte         // state of the feature transforms; empty if they have no learned state
 	Probes     Probes
@@ -38,16 +38,16 @@ type VersionFiles struct {
 	// delta from that version.
 	Over int64
 	// Beside holds the memory pool and pause function with which the version was read. Later work on the version should
-	// use them too. See ReadVersionBeside.
-	Beside *Beside
-	// Thin makes WriteVersion store the tables as layers. All their rows are then in Frozen.Stack.
+	// use them too. See ReadVersionInBackground.
+	Beside *BackgroundLoad
+	// Thin makes WriteVersion store the tables as layers. All their rows are then in VersionTable.Stack.
 	Thin bool
 
 	stored map[*sparse.Table]Layer // layers that are already in the store
 }
 
-// Frozen is a sparse table of a version.
-type Frozen struct {
+// VersionTable is a sparse table of a version.
+type VersionTable struct {
 	tidemill.TableSpec
 	IDs     []uint64  // row ids; sorted after reading, but WriteVersion accepts any order
 	Weights []float32 // weights, with shape [len(IDs) × Dim]
@@ -63,17 +63,17 @@ type Frozen struct {
 }
 
 // Rows returns the table's IDs, Weights and Gone fields as one sparse.Rows value.
-func (t *Frozen) Rows() sparse.Rows {
+func (t *VersionTable) Rows() sparse.Rows {
 	return sparse.Rows{Dim: t.Dim, IDs: t.IDs, Values: t.Weights, Gone: t.Gone}
 }
 
-// Flat returns a copy of v whose tables are not stacks of layers, but have all their rows in IDs and Weights.
-func (v *VersionFiles) Flat() *VersionFiles {
+// WithMergedLayers returns a copy of v whose tables are not stacks of layers, but have all their rows in IDs and Weights.
+func (v *VersionFiles) WithMergedLayers() *VersionFiles {
 	flat := *v
 	flat.Thin, flat.stored, flat.Tables = false, nil, slices.Clone(v.Tables)
 	for i := range flat.Tables {
 		if t := &flat.Tables[i]; t.Stack != nil {
-			r := t.Stack.Flat(t.Dim)
+			r := t.Stack.AllRowsUnpacked(t.Dim)
 			t.IDs, t.Weights, t.Stack = r.IDs, r.Values, nil
 		}
 	}
@@ -117,12 +117,12 @@ func (v *VersionManifest) Files() []Blob {
 }
 
 // Weights returns the stored size of the version's parameters, in bytes.
-func (v *VersionManifest) Weights() int64 { return v.bytesOf(KindTable, KindRemoved, KindDense) }
+func (v *VersionManifest) Weights() int64 { return v.sizeOfKinds(KindTable, KindRemoved, KindDense) }
 
 // TableBytes returns the stored size of the version's tables, in bytes.
-func (v *VersionManifest) TableBytes() int64 { return v.bytesOf(KindTable, KindRemoved) }
+func (v *VersionManifest) TableBytes() int64 { return v.sizeOfKinds(KindTable, KindRemoved) }
 
-func (v *VersionManifest) bytesOf(kinds ...string) (sum int64) {
+func (v *VersionManifest) sizeOfKinds(kinds ...string) (sum int64) {
 	for _, b := range v.Files() {
 		if slices.Contains(kinds, b.Kind) {
 			sum += b.Bytes
@@ -131,8 +131,8 @@ func (v *VersionManifest) bytesOf(kinds ...string) (sum int64) {
 	return sum
 }
 
-// Written returns how many bytes were stored for this version alone.
-func (v *VersionManifest) Written() (sum int64) {
+// UnsharedBytes returns how many bytes were stored for this version alone.
+func (v *VersionManifest) UnsharedBytes() (sum int64) {
 	own := slices.Clone(v.Blobs)
 	if v.Delta != nil {
 		own = append(own, v.Delta.Blobs...)

@@ -22,7 +22,7 @@ func VersionBlobs(ctx context.Context, b *blob.Bucket, model string, version int
 
 // ReadBlob returns the verified bytes of one of a version's files.
 func ReadBlob(ctx context.Context, b *blob.Bucket, info Blob) ([]byte, error) {
-	return fetch(ctx, b, info)
+	return readVerifiedBlob(ctx, b, info)
 }
 
 // ReadVersion loads a version and verifies all its bytes. It merges the layers of a thin version. It returns
@@ -33,19 +33,19 @@ func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int6
 	if err != nil {
 		return nil, err
 	}
-	return ReadVersionBeside(ctx, b, m, nil)
+	return ReadVersionInBackground(ctx, b, m, nil)
 }
 
-// ReadVersionBeside loads and verifies the version that manifest m describes. The given Beside supplies the memory and
+// ReadVersionInBackground loads and verifies the version that manifest m describes. The given Beside supplies the memory and
 // makes the load pause regularly; it is ignored if the version's tables are stored as layers. The result must not be
 // used after Beside.Free is called.
-func ReadVersionBeside(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
+func ReadVersionInBackground(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *BackgroundLoad) (*VersionFiles, error) {
 	if m.Format == ThinFormat {
 		v, err := (*Cache)(nil).ReadFiles(ctx, b, m, nil)
 		if err != nil {
 			return nil, err
 		}
-		return v.Flat(), nil
+		return v.WithMergedLayers(), nil
 	}
 	v, err := readVersion(ctx, b, m, how)
 	return v, retiredOr(ctx, b, m, err)
@@ -70,7 +70,7 @@ func ReadVersionManifest(ctx context.Context, b *blob.Bucket, model string, vers
 		return nil, fmt.Errorf("blob %s: %w", name, err)
 	}
 	if m.Version.Model != model || m.Version.Number != version {
-		return nil, Corrupt(name, "it contains version %d of model %q", m.Version.Number, Clip(m.Version.Model))
+		return nil, CorruptError(name, "it contains version %d of model %q", m.Version.Number, TruncateText(m.Version.Model))
 	}
 	return m, nil
 }
@@ -123,8 +123,8 @@ func CheckNotRetired(ctx context.Context, b *blob.Bucket, model string, n int64)
 }
 
 // readVersion fetches, verifies and decodes the blobs of a version.
-func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
-	v := &VersionFiles{Version: m.Version, Spec: m.Spec, Beside: how, Tables: make([]Frozen, len(m.Tables)), Tensors: make([]FrozenTensor, len(m.Tensors))}
+func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *BackgroundLoad) (*VersionFiles, error) {
+	v := &VersionFiles{Version: m.Version, Spec: m.Spec, Beside: how, Tables: make([]VersionTable, len(m.Tables)), Tensors: make([]FrozenTensor, len(m.Tensors))}
 	for i, t := range m.Tables {
 		v.Tables[i].TableSpec = t
 	}
@@ -141,8 +141,8 @@ func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *B
 	for i, at := range begin {
 		info := m.Blobs[i]
 		if at > 0 {
-			if ids := v.Tables[v.table(info.Table)].IDs; ids[at-1] >= ids[at] {
-				return nil, Corrupt(info.Name, "its ids do not follow those of the previous blob")
+			if ids := v.Tables[v.tableIndex(info.Table)].IDs; ids[at-1] >= ids[at] {
+				return nil, CorruptError(info.Name, "its ids do not follow those of the previous blob")
 			}
 		}
 	}
@@ -156,10 +156,10 @@ func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *B
 
 // eachBlob verifies each blob and calls decode with its index and bytes. An error from decode is reported as corruption
 // of the blob. Blobs are read concurrently, or one at a time if the Beside has a Pause function.
-func eachBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, how *Beside, decode func(i int, data []byte) error) error {
+func eachBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, how *BackgroundLoad, decode func(i int, data []byte) error) error {
 	use := func(i int, data []byte) error {
 		if err := decode(i, data); err != nil {
-			return Corrupt(blobs[i].Name, "%v", err)
+			return CorruptError(blobs[i].Name, "%v", err)
 		}
 		return nil
 	}
@@ -175,7 +175,7 @@ func eachBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, how *Beside, de
 	g.SetLimit(readers)
 	for i, info := range blobs {
 		g.Go(func() error {
-			data, err := fetch(ctx, b, info)
+			data, err := readVerifiedBlob(ctx, b, info)
 			if err != nil {
 				return err
 			}

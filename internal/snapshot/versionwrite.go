@@ -86,7 +86,7 @@ func WriteVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
 // writes the manifest.
 func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored func(l *Layer, top *sparse.Table)) error {
 	if !v.Thin {
-		v = v.Flat()
+		v = v.WithMergedLayers()
 	}
 	dir, err := VersionPrefix(v.Version.Model, v.Version.Number)
 	if err != nil {
@@ -106,16 +106,16 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 	prefix := dir + v.contentHash()
 
 	type piece struct {
-		Frozen
+		VersionTable
 		blob string
 	}
 	var pieces []piece
-	tables := make([]Frozen, len(v.Tables))
+	tables := make([]VersionTable, len(v.Tables))
 	for i, t := range v.Tables {
 		if v.Thin {
 			break
 		}
-		t, err := t.Ascending()
+		t, err := t.SortedByID()
 		if err != nil {
 			return err
 		}
@@ -126,7 +126,7 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 		}
 		for k := range n {
 			lo, hi := k*len(t.IDs)/n, (k+1)*len(t.IDs)/n
-			pieces = append(pieces, piece{Frozen{TableSpec: t.TableSpec, IDs: t.IDs[lo:hi], Weights: t.Weights[lo*t.Dim : hi*t.Dim]}, prefix + versionBlob(i, k, t.Name)})
+			pieces = append(pieces, piece{VersionTable{TableSpec: t.TableSpec, IDs: t.IDs[lo:hi], Weights: t.Weights[lo*t.Dim : hi*t.Dim]}, prefix + versionBlob(i, k, t.Name)})
 		}
 	}
 	whole := len(pieces)
@@ -139,7 +139,7 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 		for i, top := range tops {
 			stored(&m.Layers[i], top)
 		}
-	} else if changed, err := v.changes(ctx, b, tables); err == nil { // after an error the version is written without a delta
+	} else if changed, err := v.changedRows(ctx, b, tables); err == nil { // after an error the version is written without a delta
 		m.Delta = &Delta{Base: v.Over}
 		for i, t := range changed {
 			if len(t.IDs) > 0 {
@@ -169,7 +169,7 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 		rest[1] = Blob{Name: prefix + "expected.arrow", Kind: KindExpected}
 		out := newArrowBlob(gctx, to, expectedSchema(), &rest[1])
 		if len(v.Probes.Expected) > 0 {
-			err = out.batch(-1, floats(v.Probes.Expected))
+			err = out.writeBatch(-1, float32Array(v.Probes.Expected))
 		}
 		return out.close(err)
 	})
@@ -181,7 +181,7 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 			continue
 		}
 		g.Go(func() (err error) {
-			rest[2+i], err = put(gctx, b, Blob{Name: prefix + f.name, Kind: f.kind}, f.data)
+			rest[2+i], err = createBlob(gctx, b, Blob{Name: prefix + f.name, Kind: f.kind}, f.data)
 			return err
 		})
 	}
@@ -211,8 +211,8 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 	return nil
 }
 
-// Ascending returns t with its rows sorted by id. A duplicate id is an error.
-func (t Frozen) Ascending() (Frozen, error) {
+// SortedByID returns t with its rows sorted by id. A duplicate id is an error.
+func (t VersionTable) SortedByID() (VersionTable, error) {
 	for i := 1; i < len(t.IDs); i++ {
 		if t.IDs[i] <= t.IDs[i-1] {
 			return t.sorted()
@@ -222,10 +222,10 @@ func (t Frozen) Ascending() (Frozen, error) {
 }
 
 // sorted returns t with a sorted copy of its rows.
-func (t Frozen) sorted() (Frozen, error) {
-	order := make([]sparse.RowAt, len(t.IDs))
+func (t VersionTable) sorted() (VersionTable, error) {
+	order := make([]sparse.IDPosition, len(t.IDs))
 	for i, id := range t.IDs {
-		order[i] = sparse.RowAt{ID: id, Row: uint32(i)}
+		order[i] = sparse.IDPosition{ID: id, Row: uint32(i)}
 	}
 	order, _, err := sortRows(order, nil, t.Name)
 	if err != nil {
@@ -242,13 +242,13 @@ func (t Frozen) sorted() (Frozen, error) {
 
 // writeRows writes the ids and values of r.
 func writeRows(out *arrowBlob, r sparse.Rows) error {
-	words, column := r.Words(), vectors
+	words, column := r.Words(), vectorArray
 	if r.Format != quant.Float32 {
 		column = packedVectors
 	}
 	for from, limit := 0, batchRows(words); from < len(r.IDs); from += limit {
 		to := min(from+limit, len(r.IDs))
-		if err := out.batch(-1, uint64s(r.IDs[from:to]), column(words, r.Values[from*words:to*words])); err != nil {
+		if err := out.writeBatch(-1, uint64Array(r.IDs[from:to]), column(words, r.Values[from*words:to*words])); err != nil {
 			return err
 		}
 	}
@@ -266,7 +266,7 @@ func frozenTensors(out *arrowBlob, tensors []FrozenTensor) error {
 				names[i], block[i], first[i] = []byte(t.Name), int32(from+i), int64(at)
 				weight[i] = t.Values[at:min(at+tidemill.BlockSize, len(t.Values))]
 			}
-			if err := out.batch(-1, texts(arrow.BinaryTypes.String, names...), int32s(block), int64s(first), lists(weight)); err != nil {
+			if err := out.writeBatch(-1, textArray(arrow.BinaryTypes.String, names...), int32Array(block), int64Array(first), floatListArray(weight)); err != nil {
 				return err
 			}
 		}

@@ -26,8 +26,8 @@ func OpenSpec(ctx context.Context, s Stream, spec *tidemill.StreamSpec) (Topic, 
 	return nil, tidemill.Invalid("topic %q is in Kafka, but this stream has no Kafka support", "leave out stream.kafka", spec.Topic)
 }
 
-// A Completer is a Stream that can inspect a topic in Kafka before a job starts.
-type Completer interface {
+// A SpecCompleter is a Stream that can inspect a topic in Kafka before a job starts.
+type SpecCompleter interface {
 	// Complete returns job.Stream.Kafka with its columns and defaults filled in. It also returns notes for the user
 	// about omitted fields, columns without values and unreadable records. The caller should store the result in the
 	// spec, so that the job keeps its columns when the records' schema changes. If a large sample has no usable row,
@@ -35,10 +35,10 @@ type Completer interface {
 	Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error)
 }
 
-// Complete calls s.Complete if s is a Completer and the job reads from Kafka. Otherwise it returns job.Stream.Kafka
+// CompleteSpec calls s.Complete if s is a SpecCompleter and the job reads from Kafka. Otherwise it returns job.Stream.Kafka
 // unchanged.
-func Complete(ctx context.Context, s Stream, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error) {
-	if c, ok := s.(Completer); ok && job.Stream.Kafka != nil {
+func CompleteSpec(ctx context.Context, s Stream, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error) {
+	if c, ok := s.(SpecCompleter); ok && job.Stream.Kafka != nil {
 		return c.Complete(ctx, job)
 	}
 	return job.Stream.Kafka, nil, nil
@@ -50,7 +50,7 @@ func Complete(ctx context.Context, s Stream, job *tidemill.Spec) (*tidemill.Kafk
 func CompletePipe(ctx context.Context, s Stream, pipe *tidemill.Spec, selected []string, all bool) (*tidemill.KafkaSpec, []string, error) {
 	job := tidemill.Spec{Stream: pipe.Stream, Time: pipe.Time, Columns: pipe.Columns, Where: pipe.Where}
 	if job.Stream.Kafka == nil || !edition.RecordSchemas.In(pipe.Rules) {
-		return Complete(ctx, s, &job)
+		return CompleteSpec(ctx, s, &job)
 	}
 	given := *job.Stream.Kafka
 	given.Rules, job.Stream.Kafka = pipe.Rules, &given
@@ -61,7 +61,7 @@ func CompletePipe(ctx context.Context, s Stream, pipe *tidemill.Spec, selected [
 			job.Features = append(job.Features, tidemill.FeatureSpec{Column: name})
 		}
 	}
-	return Complete(ctx, s, &job)
+	return CompleteSpec(ctx, s, &job)
 }
 
 // OpenLog opens one of a job's topics by name. The topic of the spec may be external. Any other topic, such as the

@@ -18,9 +18,9 @@ const places = 8
 // contributes the same number of rows, read at several positions in offset order. If some positions have too few rows,
 // because their offsets have none, Sample then reads on at the others. f must retain any record that it keeps.
 func Sample(ctx context.Context, topic Topic, info Info, most int64, f func(partition int, rec arrow.RecordBatch)) error {
-	var rest []part // the unread offsets of the parts that had enough rows
+	var rest []offsetRange // the unread offsets of the parts that had enough rows
 	var lacking int64
-	read := func(at part, n int64) error {
+	read := func(at offsetRange, n int64) error {
 		for b, err := range ScanHead(ctx, topic, at.partition, at.Range, n, math.MaxInt) {
 			if errors.Is(err, tidemill.ErrNotFound) { // retention has deleted the rows meanwhile
 				break
@@ -51,7 +51,7 @@ func Sample(ctx context.Context, topic Topic, info Info, most int64, f func(part
 		}
 		for k := range places { // divide the partition into equal parts and read the first rows of each
 			rng := tidemill.Range{First: first + (next-first)*k/places, Next: first + (next-first)*(k+1)/places}
-			if err := read(part{p, rng}, want/places); err != nil {
+			if err := read(offsetRange{p, rng}, want/places); err != nil {
 				return err
 			}
 		}
@@ -66,8 +66,8 @@ func Sample(ctx context.Context, topic Topic, info Info, most int64, f func(part
 	return nil
 }
 
-// part is a range of a partition's offsets.
-type part struct {
+// offsetRange is a range of a partition's offsets.
+type offsetRange struct {
 	partition int
 	tidemill.Range
 }

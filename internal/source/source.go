@@ -45,7 +45,7 @@ type Info struct {
 // Topic is an open topic. It is safe for concurrent use.
 type Topic interface {
 	Info(ctx context.Context) (Info, error)
-	// Evolve appends nullable columns to the schema and widens the types of existing columns (see rows.Widens). It
+	// Evolve appends nullable columns to the schema and widens the types of existing columns (see rows.CanWiden). It
 	// refuses any other change with ErrInvalid.
 	Evolve(ctx context.Context, schema *arrow.Schema) error
 	// Grow raises the number of partitions. New partitions begin at offset 0. Passing the current number has no effect,

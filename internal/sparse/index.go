@@ -7,17 +7,17 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// index finds an id in a sorted list by the id's leading bits, its prefix. Ids are hashes, so each prefix has about the
+// prefixIndex finds an id in a sorted list by the id's leading bits, its prefix. Ids are hashes, so each prefix has about the
 // same number of ids. Unlike a hash table, the index is built in one sequential pass. If ids are not hashes, the search
 // within a prefix takes longer.
-type index struct {
+type prefixIndex struct {
 	ids   []uint64
 	begin []uint32 // start position in ids of each prefix; one extra entry holds len(ids)
 	shift uint     // an id's prefix is id >> shift, capped at the last prefix
 }
 
 // newIndex returns the index of ids, and whether they are strictly ascending.
-func newIndex(ids []uint64, mem Memory) (x index, ascending bool) {
+func newIndex(ids []uint64, mem Allocator) (x prefixIndex, ascending bool) {
 	n, prefixes, log := len(ids), 1, 0
 	if n == 0 {
 		return x, true
@@ -26,8 +26,8 @@ func newIndex(ids []uint64, mem Memory) (x index, ascending bool) {
 		prefixes, log = 2*prefixes, log+1
 	}
 	// The bit length of ids is estimated from the median id, so a few outliers do not affect it.
-	x = index{ids: ids, shift: uint(max(0, min(64, bits.Len64(ids[n/2])+1)-log))}
-	x.begin = cast[uint32](mem.Words(prefixes/2 + 1))[:prefixes+1]
+	x = prefixIndex{ids: ids, shift: uint(max(0, min(64, bits.Len64(ids[n/2])+1)-log))}
+	x.begin = asUint32s[uint32](mem.Words(prefixes/2 + 1))[:prefixes+1]
 	clear(x.begin)
 	ends, last, before := x.begin[1:], uint64(prefixes-1), uint64(0)
 	ascending = true
@@ -48,15 +48,15 @@ func newIndex(ids []uint64, mem Memory) (x index, ascending bool) {
 	return x, ascending
 }
 
-// cast returns the memory of words as twice as many 32-bit values.
-func cast[T uint32 | float32](words []uint64) []T {
+// asUint32s returns the memory of words as twice as many 32-bit values.
+func asUint32s[T uint32 | float32](words []uint64) []T {
 	return unsafe.Slice((*T)(unsafe.Pointer(unsafe.SliceData(words))), 2*len(words))
 }
 
-func (x *index) prefix(id uint64) int { return int(min(id>>x.shift, uint64(len(x.begin)-2))) }
+func (x *prefixIndex) prefix(id uint64) int { return int(min(id>>x.shift, uint64(len(x.begin)-2))) }
 
 // find returns the position of id, or -1.
-func (x *index) find(id uint64) int {
+func (x *prefixIndex) find(id uint64) int {
 	if len(x.ids) == 0 {
 		return -1
 	}
@@ -82,7 +82,7 @@ const cachedIDs = 1 << 12
 
 // prefetch loads into the CPU cache the memory that index.find will read for several ids, so that the cache misses
 // overlap. ids[i] is included if bit i of the argument open is set.
-func (x *index) prefetch(ids []uint64, open uint64) {
+func (x *prefixIndex) prefetch(ids []uint64, open uint64) {
 	if len(x.ids) <= cachedIDs {
 		return
 	}

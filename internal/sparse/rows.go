@@ -60,9 +60,9 @@ func (r Rows) Packed(f quant.Format) Rows {
 	return r
 }
 
-// Differing returns r without the rows that are identical in t, and without the deletions of ids that t lacks. It
+// ChangedFrom returns r without the rows that are identical in t, and without the deletions of ids that t lacks. It
 // shares the memory of r if all rows differ.
-func (r Rows) Differing(t *Table) Rows {
+func (r Rows) ChangedFrom(t *Table) Rows {
 	out := Rows{Dim: r.Dim, Format: r.Format}
 	old, own := make([]float32, Batch*r.Dim), make([]float32, r.Dim)
 	var keep []uint32
@@ -95,22 +95,22 @@ func sameBits(a, b []float32) bool {
 	return slices.EqualFunc(a, b, func(x, y float32) bool { return math.Float32bits(x) == math.Float32bits(y) })
 }
 
-// Memory allocates large arrays, and can throttle the loops that process them.
-type Memory interface {
+// Allocator allocates large arrays, and can throttle the loops that process them.
+type Allocator interface {
 	// Words returns n words with unspecified contents.
 	Words(n int) []uint64
 	// Rest is called after about a tenth of a millisecond of work, and may sleep.
 	Rest()
 }
 
-// Heap implements Memory on Go's heap. Its Rest method calls the function Pause, unless that is nil.
-type Heap struct{ Pause func() }
+// HeapAllocator implements Allocator on Go's heap. Its Rest method calls the function Pause, unless that is nil.
+type HeapAllocator struct{ Pause func() }
 
 // hugeWords is the minimum array size, in words, for which huge pages are requested.
 const hugeWords = 1 << 20
 
-// Words implements Memory.
-func (Heap) Words(n int) []uint64 {
+// Words implements Allocator.
+func (HeapAllocator) Words(n int) []uint64 {
 	words := make([]uint64, n)
 	if n >= hugeWords {
 		hugepage.Advise(words)
@@ -118,28 +118,28 @@ func (Heap) Words(n int) []uint64 {
 	return words
 }
 
-// Rest implements Memory.
-func (h Heap) Rest() {
+// Rest implements Allocator.
+func (h HeapAllocator) Rest() {
 	if h.Pause != nil {
 		h.Pause()
 	}
 }
 
-// restRows is the number of rows between two calls of Memory.Rest.
+// restRows is the number of rows between two calls of Allocator.Rest.
 const restRows = 1 << 14
 
 // NewRows allocates n rows with unspecified contents.
-func NewRows(dim int, f quant.Format, n int, mem Memory) Rows {
+func NewRows(dim int, f quant.Format, n int, mem Allocator) Rows {
 	r := Rows{Dim: dim, Format: f}
 	if n > 0 {
-		r.IDs, r.Values = mem.Words(n), cast[float32](mem.Words((n*r.Words() + 1) / 2))[:n*r.Words()]
+		r.IDs, r.Values = mem.Words(n), asUint32s[float32](mem.Words((n*r.Words() + 1) / 2))[:n*r.Words()]
 	}
 	return r
 }
 
 // Merge merges sorted runs into one. If several runs contain an id, the last run wins. If their formats differ, the
 // result is unpacked. It may share the memory of a single run.
-func Merge(dim int, runs []Rows, mem Memory) Rows {
+func Merge(dim int, runs []Rows, mem Allocator) Rows {
 	runs = slices.DeleteFunc(slices.Clone(runs), func(r Rows) bool { return len(r.IDs)+len(r.Gone) == 0 })
 	if len(runs) == 1 {
 		return runs[0]
@@ -166,7 +166,7 @@ func Merge(dim int, runs []Rows, mem Memory) Rows {
 	out.IDs, out.Values = out.IDs[:0], out.Values[:0]
 
 	// A run enters the heap when the merge reaches its first id, so runs that follow each other do not make the heap deeper.
-	var heap cursors
+	var heap cursorHeap
 	last, started, rested := uint64(0), false, 0
 	for len(heap)+len(waiting) > 0 {
 		for len(waiting) > 0 && (len(heap) == 0 || waiting[0].id <= heap[0].id) {
@@ -175,14 +175,14 @@ func Merge(dim int, runs []Rows, mem Memory) Rows {
 		c := heap[0]
 		end := c.at + 1
 		if !started || c.id != last { // skip an id that a later run has already supplied
-			next := heap.second()
+			next := heap.secondSmallestID()
 			if len(waiting) > 0 {
 				next = min(next, waiting[0].id)
 			}
 			for end < len(c.ids) && c.ids[end] < next && end-c.at < restRows {
 				end++
 			}
-			out.take(c, end)
+			out.appendFromCursor(c, end)
 			last, started = c.ids[end-1], true
 		}
 		heap = heap.advance(end)
@@ -194,8 +194,8 @@ func Merge(dim int, runs []Rows, mem Memory) Rows {
 	return out
 }
 
-// take appends to r the rows, or the deleted ids, from the cursor's position up to the index end.
-func (r *Rows) take(c *cursor, end int) {
+// appendFromCursor appends to r the rows, or the deleted ids, from the cursor's position up to the index end.
+func (r *Rows) appendFromCursor(c *cursor, end int) {
 	if c.rows == nil {
 		r.Gone = append(r.Gone, c.ids[c.at:end]...)
 		return
@@ -221,14 +221,14 @@ type cursor struct {
 	rows    *Rows
 }
 
-// cursors is a heap, ordered by id and then by descending run.
-type cursors []*cursor
+// cursorHeap is a heap, ordered by id and then by descending run.
+type cursorHeap []*cursor
 
-func (h cursors) less(i, j int) bool {
+func (h cursorHeap) less(i, j int) bool {
 	return h[i].id < h[j].id || h[i].id == h[j].id && h[i].run > h[j].run
 }
 
-func (h cursors) push(c *cursor) cursors {
+func (h cursorHeap) push(c *cursor) cursorHeap {
 	h = append(h, c)
 	for i := len(h) - 1; i > 0 && h.less(i, (i-1)/2); i = (i - 1) / 2 {
 		h[i], h[(i-1)/2] = h[(i-1)/2], h[i]
@@ -236,8 +236,8 @@ func (h cursors) push(c *cursor) cursors {
 	return h
 }
 
-// second returns the smallest id among all cursors except the first.
-func (h cursors) second() uint64 {
+// secondSmallestID returns the smallest id among all cursors except the first.
+func (h cursorHeap) secondSmallestID() uint64 {
 	id := uint64(math.MaxUint64)
 	for _, c := range h[1:min(3, len(h))] {
 		id = min(id, c.id)
@@ -246,7 +246,7 @@ func (h cursors) second() uint64 {
 }
 
 // advance moves the first cursor to position to, and removes it from the heap if it is exhausted.
-func (h cursors) advance(to int) cursors {
+func (h cursorHeap) advance(to int) cursorHeap {
 	if c := h[0]; to < len(c.ids) {
 		c.at, c.id = to, c.ids[to]
 	} else {

@@ -27,7 +27,7 @@ type Table struct {
 // layer is the part of a Table that does not depend on the layers below.
 type layer struct {
 	rows      Rows
-	ids, gone index
+	ids, gone prefixIndex
 
 	scanned   sync.Once
 	nonFinite []uint64 // the ids of rows with a NaN or an infinite weight
@@ -37,7 +37,7 @@ type layer struct {
 var ErrOrder = errors.New("ids are not ascending")
 
 // Push returns t with r as a new top layer. The layer retains the memory of r.
-func (t *Table) Push(r Rows, mem Memory) (*Table, error) {
+func (t *Table) Push(r Rows, mem Allocator) (*Table, error) {
 	if n := max(len(r.IDs), len(r.Gone)); n > math.MaxUint32 {
 		return nil, tidemill.Invalid("a layer has %d rows", "at most 4294967295 can be served; bound it with train.max_rows", n)
 	}
@@ -57,11 +57,11 @@ func (t *Table) Push(r Rows, mem Memory) (*Table, error) {
 	return &Table{layer: &layer{rows: r, ids: ids, gone: gone}, below: t}, nil
 }
 
-// Top returns the rows of the newest layer. The caller must not change them.
-func (t *Table) Top() Rows { return t.rows }
+// TopLayerRows returns the rows of the newest layer. The caller must not change them.
+func (t *Table) TopLayerRows() Rows { return t.rows }
 
-// Below returns t without its newest layer.
-func (t *Table) Below() *Table { return t.below }
+// WithoutTopLayer returns t without its newest layer.
+func (t *Table) WithoutTopLayer() *Table { return t.below }
 
 // Layers returns t and all tables below it, the lowest first.
 func (t *Table) Layers() []*Table {
@@ -73,16 +73,16 @@ func (t *Table) Layers() []*Table {
 	return all
 }
 
-// Onto returns the n newest layers of t on top of another table. It copies no rows.
-func (t *Table) Onto(n int, below *Table) *Table {
+// RebaseOnto returns the n newest layers of t on top of another table. It copies no rows.
+func (t *Table) RebaseOnto(n int, below *Table) *Table {
 	if n == 0 {
 		return below
 	}
-	return &Table{layer: t.layer, below: t.below.Onto(n-1, below)}
+	return &Table{layer: t.layer, below: t.below.RebaseOnto(n-1, below)}
 }
 
-// Collapse returns t with its n newest layers merged into one. The result refers to none of their memory unless mem is a Heap.
-func (t *Table) Collapse(n int, mem Memory) (*Table, error) {
+// MergeTopLayers returns t with its n newest layers merged into one. The result refers to none of their memory unless mem is a HeapAllocator.
+func (t *Table) MergeTopLayers(n int, mem Allocator) (*Table, error) {
 	all := t.Layers()
 	merged := all[max(0, len(all)-n):]
 	runs := make([]Rows, len(merged))
@@ -90,7 +90,7 @@ func (t *Table) Collapse(n int, mem Memory) (*Table, error) {
 		runs[i] = l.rows
 	}
 	r, below := Merge(t.rows.Dim, runs, mem), merged[0].below
-	if _, collected := mem.(Heap); !collected && len(r.IDs) > 0 && slices.ContainsFunc(runs, func(in Rows) bool { return unsafe.SliceData(in.IDs) == &r.IDs[0] }) {
+	if _, collected := mem.(HeapAllocator); !collected && len(r.IDs) > 0 && slices.ContainsFunc(runs, func(in Rows) bool { return unsafe.SliceData(in.IDs) == &r.IDs[0] }) {
 		own := NewRows(r.Dim, r.Format, len(r.IDs), mem)
 		copy(own.IDs, r.IDs)
 		copy(own.Values, r.Values)
@@ -102,13 +102,13 @@ func (t *Table) Collapse(n int, mem Memory) (*Table, error) {
 	return below.Push(r, mem)
 }
 
-// Flat returns all rows of t, unpacked. It shares the memory of t where it can.
-func (t *Table) Flat(dim int) Rows {
+// AllRowsUnpacked returns all rows of t, unpacked. It shares the memory of t where it can.
+func (t *Table) AllRowsUnpacked(dim int) Rows {
 	var runs []Rows
 	for _, l := range t.Layers() {
 		runs = append(runs, l.rows)
 	}
-	r := Merge(dim, runs, Heap{}).Unpacked()
+	r := Merge(dim, runs, HeapAllocator{}).Unpacked()
 	r.Gone = nil
 	return r
 }
@@ -147,8 +147,8 @@ func (t *Table) Lookup(dst []float32, ids []uint64) (missing uint64) {
 	return missing | open
 }
 
-// holder returns the table whose newest layer has the current row of id, or nil.
-func (t *Table) holder(id uint64) *Table {
+// layerHolding returns the table whose newest layer has the current row of id, or nil.
+func (t *Table) layerHolding(id uint64) *Table {
 	for ; t != nil; t = t.below {
 		if t.ids.find(id) >= 0 {
 			return t
@@ -161,7 +161,7 @@ func (t *Table) holder(id uint64) *Table {
 }
 
 // Has reports whether t has a row for id.
-func (t *Table) Has(id uint64) bool { return t.holder(id) != nil }
+func (t *Table) Has(id uint64) bool { return t.layerHolding(id) != nil }
 
 // FallbackID returns the id of a shard's fallback row, which is shared by all ids that the shard had no space for. Each
 // shard has a different id, so that a model version can hold the fallback rows of all shards in one table.
@@ -178,7 +178,7 @@ func ShardOf(id uint64, shards int) int {
 
 // ShardRows returns the number of rows in each shard, without the fallback rows. Each layer is counted once, so the first call takes
 // time in proportion to the layers that are new. The caller must not change the result.
-func (t *Table) ShardRows(shards int, mem Memory) []int64 {
+func (t *Table) ShardRows(shards int, mem Allocator) []int64 {
 	if t == nil {
 		return make([]int64, shards)
 	}
@@ -209,11 +209,11 @@ func (t *Table) ShardRows(shards int, mem Memory) []int64 {
 }
 
 // NonFinite returns an id whose row has a NaN or an infinite weight. Each layer is scanned once.
-func (t *Table) NonFinite(mem Memory) (id uint64, found bool) {
+func (t *Table) NonFinite(mem Allocator) (id uint64, found bool) {
 	for _, l := range t.Layers() {
 		l.scanned.Do(func() { l.scan(mem) })
 		for _, id := range l.nonFinite {
-			if t.holder(id) == l {
+			if t.layerHolding(id) == l {
 				return id, true
 			}
 		}
@@ -221,7 +221,7 @@ func (t *Table) NonFinite(mem Memory) (id uint64, found bool) {
 	return 0, false
 }
 
-func (l *layer) scan(mem Memory) {
+func (l *layer) scan(mem Allocator) {
 	r := &l.rows
 	unpacked, restEvery := make([]float32, r.Dim), max(1, 4*restRows/max(1, r.Dim))
 	for i, id := range r.IDs {

@@ -62,12 +62,12 @@ func TestTableIsAMap(t *testing.T) {
 				most = 3 * ids
 			}
 			var err error
-			if table, err = table.Push(change(rng, want, ids, most, f), Heap{}); err != nil {
+			if table, err = table.Push(change(rng, want, ids, most, f), HeapAllocator{}); err != nil {
 				r.Fatal(err)
 			}
 			switch rng.IntN(5) {
 			case 0:
-				table, err = table.Collapse(1+rng.IntN(4), Heap{})
+				table, err = table.MergeTopLayers(1+rng.IntN(4), HeapAllocator{})
 			case 1:
 				if table, err = table.Compact(); len(table.Layers()) > MaxLayers {
 					r.Fatalf("%d layers are left", len(table.Layers()))
@@ -98,14 +98,14 @@ func compare(r *rapid.T, table *Table, want map[uint64][]float32, ids int) {
 			}
 		}
 	}
-	if got := table.ShardRows(testShards, Heap{}); !slices.Equal(got, counts) {
+	if got := table.ShardRows(testShards, HeapAllocator{}); !slices.Equal(got, counts) {
 		r.Fatalf("the shards have %v rows, want %v", got, counts)
 	}
-	flat := table.Flat(testDim)
+	flat := table.AllRowsUnpacked(testDim)
 	if !slices.Equal(flat.IDs, slices.Sorted(maps.Keys(want))) {
 		r.Fatalf("the flat table has %d ids, want %d", len(flat.IDs), len(want))
 	}
-	if d := flat.Differing(table); len(d.IDs) > 0 {
+	if d := flat.ChangedFrom(table); len(d.IDs) > 0 {
 		r.Fatalf("the flat table differs in %v", d.IDs)
 	}
 }
@@ -124,7 +124,7 @@ func TestIDsOfAnyShape(t *testing.T) {
 				ids[i] = id(i)
 			}
 			slices.Sort(ids)
-			x, ascending := newIndex(ids, Heap{})
+			x, ascending := newIndex(ids, HeapAllocator{})
 			if !ascending {
 				t.Fatalf("%s: %d ids are refused", name, n)
 			}
@@ -144,7 +144,7 @@ func TestPushRefuses(t *testing.T) {
 		tidemill.ErrInvalid: {Dim: 2, IDs: []uint64{2}, Values: []float32{1}},
 		tidemill.ErrCorrupt: {Dim: 1, IDs: []uint64{2}, Values: []float32{1}, Gone: []uint64{2}},
 	} {
-		if _, err := (*Table)(nil).Push(r, Heap{}); !errors.Is(err, want) {
+		if _, err := (*Table)(nil).Push(r, HeapAllocator{}); !errors.Is(err, want) {
 			t.Errorf("%+v: got %v, want %v", r, err, want)
 		}
 	}
@@ -162,13 +162,13 @@ func TestPackingLosesNothing(t *testing.T) {
 
 // A weight that is not finite counts only until a newer layer replaces its row.
 func TestNonFinite(t *testing.T) {
-	bad, _ := (*Table)(nil).Push(Rows{Dim: 1, IDs: []uint64{1, 2}, Values: []float32{0, float32(math.NaN())}}, Heap{})
-	still, _ := bad.Push(Rows{Dim: 1, IDs: []uint64{1}, Values: []float32{1}}, Heap{})
-	healed, _ := still.Push(Rows{Dim: 1, IDs: []uint64{2}, Values: []float32{1}}, Heap{})
-	if id, found := still.NonFinite(Heap{}); !found || id != 2 {
+	bad, _ := (*Table)(nil).Push(Rows{Dim: 1, IDs: []uint64{1, 2}, Values: []float32{0, float32(math.NaN())}}, HeapAllocator{})
+	still, _ := bad.Push(Rows{Dim: 1, IDs: []uint64{1}, Values: []float32{1}}, HeapAllocator{})
+	healed, _ := still.Push(Rows{Dim: 1, IDs: []uint64{2}, Values: []float32{1}}, HeapAllocator{})
+	if id, found := still.NonFinite(HeapAllocator{}); !found || id != 2 {
 		t.Errorf("found id %d: %v", id, found)
 	}
-	if _, found := healed.NonFinite(Heap{}); found {
+	if _, found := healed.NonFinite(HeapAllocator{}); found {
 		t.Error("a row that was replaced counts")
 	}
 }

@@ -35,18 +35,18 @@ const alertsForm = "write how many rows there are to one alert, such as 1 in 100
 // ParseAlerts reads a value of anomalies.alerts.
 func ParseAlerts(text string) (tidemill.AlertBudget, error) {
 	if m := alertsPattern.FindStringSubmatch(strings.TrimSpace(text)); m != nil {
-		if n, ok := whole(strings.ReplaceAll(m[1], ",", "")); ok && n >= 2 && n <= maxAlertBudget {
+		if n, ok := parseInteger(strings.ReplaceAll(m[1], ",", "")); ok && n >= 2 && n <= maxAlertBudget {
 			return tidemill.AlertBudget(n), nil
 		}
 	}
 	return 0, tidemill.Invalid("%q is not a budget of alerts", alertsForm, text)
 }
 
-func (d *decoder) alerts(path string, n ast.Node, v reflect.Value) {
+func (d *decoder) alertBudget(path string, n ast.Node, v reflect.Value) {
 	s, _ := scalarOf(n)
 	budget, err := ParseAlerts(s.text)
 	if err != nil {
-		d.wrong(path, n, "a budget from 1 in 2 to 1 in 1000000000", alertsForm)
+		d.failWrongType(path, n, "a budget from 1 in 2 to 1 in 1000000000", alertsForm)
 		return
 	}
 	v.SetInt(int64(budget))
@@ -56,7 +56,7 @@ func (d *decoder) halfLife(path string, n ast.Node, v reflect.Value) {
 	s, _ := scalarOf(n)
 	length, err := ParseDelay(s.text)
 	if err != nil || length.Time == 0 && length.Rows == 0 {
-		d.wrong(path, n, "a duration above 0 or a number of rows", "write 30d or 100000 rows")
+		d.failWrongType(path, n, "a duration above 0 or a number of rows", "write 30d or 100000 rows")
 		return
 	}
 	v.Set(reflect.ValueOf(tidemill.HalfLife{Time: length.Time, Rows: length.Rows}))
@@ -71,7 +71,7 @@ func (d *decoder) anomaliesSwitch(path string, n ast.Node, v reflect.Value) bool
 	case s.text == "true":
 		v.Set(reflect.ValueOf(&tidemill.AnomalySpec{}))
 	case s.text != "false":
-		d.wrong(path, n, "a mapping or true", "write {by: [user]}, or {}")
+		d.failWrongType(path, n, "a mapping or true", "write {by: [user]}, or {}")
 	}
 	return true
 }
@@ -90,9 +90,9 @@ func anomalyDefaults(s *tidemill.Spec) {
 	default:
 		a.Memory.Rows = anomaly.UntimedHalfLife
 	}
-	or(&s.Train.Batch, anomalyBatch)
-	or(&s.Train.FirstBatch, min(anomalyBatch, s.Train.Batch))
-	or(&s.Train.MaxRows, autoRows)
+	setIfZero(&s.Train.Batch, anomalyBatch)
+	setIfZero(&s.Train.FirstBatch, min(anomalyBatch, s.Train.Batch))
+	setIfZero(&s.Train.MaxRows, autoRows)
 }
 
 // anomalies checks a job without a label. Its time column is required only if withTopic is set, because a submit may still
@@ -100,7 +100,7 @@ func anomalyDefaults(s *tidemill.Spec) {
 func (c *checker) anomalies(withTopic bool) {
 	s, a := c.s, c.s.Anomalies
 	if !edition.Anomalies.In(s.Rules) {
-		c.needs("anomalies", edition.Anomalies)
+		c.requireEdition("anomalies", edition.Anomalies)
 	}
 	if !reflect.DeepEqual(s.Label, tidemill.LabelSpec{Type: tidemill.Regression}) {
 		c.add("label", "keep one of them", "a job has either a label or anomalies")

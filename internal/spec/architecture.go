@@ -24,17 +24,17 @@ var (
 		tidemill.DLRM, tidemill.DCN, tidemill.Graph, tidemill.Auto}
 )
 
-// linear reports whether the architecture of the given kind has no embeddings and no hidden layers.
-func linear(kind string) bool {
+// isLinear reports whether the architecture of the given kind has no embeddings and no hidden layers.
+func isLinear(kind string) bool {
 	return kind == tidemill.Linear || kind == tidemill.Logistic || kind == tidemill.Softmax
 }
 
-// deep reports whether the architecture of the given kind has hidden layers.
-func deep(kind string) bool {
+// hasHiddenLayers reports whether the architecture of the given kind has hidden layers.
+func hasHiddenLayers(kind string) bool {
 	return slices.Contains([]string{tidemill.MLP, tidemill.WideDeep, tidemill.DeepFM, tidemill.DLRM, tidemill.DCN}, kind)
 }
 
-func architecture(s *tidemill.Spec) {
+func architectureDefaults(s *tidemill.Spec) {
 	a := &s.Architecture
 	if a.Loss == "" {
 		switch s.Label.Type {
@@ -47,27 +47,27 @@ func architecture(s *tidemill.Spec) {
 		}
 	}
 	if a.Loss == lossHuber {
-		or(&a.HuberDelta, 1)
+		setIfZero(&a.HuberDelta, 1)
 	}
 	if s.Engine == "" {
-		s.Engine = engine.For(a.Kind)
+		s.Engine = engine.DefaultFor(a.Kind)
 	}
-	if !slices.Contains(kinds, a.Kind) || linear(a.Kind) || a.Kind == tidemill.Graph || a.Kind == tidemill.Auto {
+	if !slices.Contains(kinds, a.Kind) || isLinear(a.Kind) || a.Kind == tidemill.Graph || a.Kind == tidemill.Auto {
 		return
 	}
-	or(&a.Dim, 8)
+	setIfZero(&a.Dim, 8)
 	if edition.TunedDefaults.In(s.Rules) && a.Kind == tidemill.DLRM {
-		or(&a.InitScale, 0.1) // with smaller embeddings the dot products are near 0, so their gradients vanish
+		setIfZero(&a.InitScale, 0.1) // with smaller embeddings the dot products are near 0, so their gradients vanish
 	}
-	or(&a.InitScale, 0.01)
-	if a.Hidden == nil && deep(a.Kind) {
+	setIfZero(&a.InitScale, 0.01)
+	if a.Hidden == nil && hasHiddenLayers(a.Kind) {
 		a.Hidden = []int{64, 32}
 	}
 	if a.Bottom == nil && a.Kind == tidemill.DLRM {
 		a.Bottom = []int{64}
 	}
 	if a.Kind == tidemill.DCN {
-		or(&a.CrossLayers, 3)
+		setIfZero(&a.CrossLayers, 3)
 	}
 }
 
@@ -87,12 +87,12 @@ func (c *checker) architecture() {
 		c.add("architecture.kind", suggest(a.Kind, kinds), "unknown architecture %q", a.Kind)
 	case a.Kind == tidemill.Graph:
 		c.graph()
-	case a.Kind == tidemill.Auto: // architecture auto is checked by checker.auto
+	case a.Kind == tidemill.Auto: // architecture auto is checked by checker.keysChosenByAuto
 	default:
 		if a.File != "" {
 			c.add("architecture.file", "leave it out, or set kind: graph", "file has no meaning for kind %s", a.Kind)
 		}
-		c.sizes()
+		c.sizesAndInit()
 	}
 	fits := map[string][]string{
 		tidemill.Binary:     {lossLogistic, lossSquared, lossHuber},
@@ -126,8 +126,8 @@ func (c *checker) graph() {
 	if a.File == "" {
 		c.add("architecture.file", "add file: PATH, naming the file that tidemill.keras.export wrote", "kind graph needs a graph file")
 	}
-	if e, known := engine.AbilityOf(c.s.Engine); c.s.Engine != "" && known && !slices.Contains(e.Kinds, tidemill.Graph) {
-		c.add("engine", "leave it out, or use engine: "+engine.For(tidemill.Graph), "engine %s does not support graphs", c.s.Engine)
+	if e, known := engine.CapabilitiesOf(c.s.Engine); c.s.Engine != "" && known && !slices.Contains(e.Kinds, tidemill.Graph) {
+		c.add("engine", "leave it out, or use engine: "+engine.DefaultFor(tidemill.Graph), "engine %s does not support graphs", c.s.Engine)
 	}
 	for _, p := range []struct {
 		key string
@@ -143,10 +143,10 @@ func (c *checker) graph() {
 	}
 }
 
-// sizes validates the keys dim, hidden, init and init_scale of an architecture whose kind is known.
-func (c *checker) sizes() {
+// sizesAndInit validates the keys dim, hidden, init and init_scale of an architecture whose kind is known.
+func (c *checker) sizesAndInit() {
 	a := &c.s.Architecture
-	if linear(a.Kind) {
+	if isLinear(a.Kind) {
 		for _, p := range []struct {
 			key string
 			set bool
@@ -156,7 +156,7 @@ func (c *checker) sizes() {
 			}
 		}
 	} else {
-		c.between("architecture.dim", a.Dim, 1, 4096)
+		c.requireInRange("architecture.dim", a.Dim, 1, 4096)
 		if distributions := []string{tidemill.Normal, tidemill.Uniform}; a.Init != "" && !slices.Contains(distributions, a.Init) {
 			c.add("architecture.init", suggest(a.Init, distributions), "unknown distribution %q", a.Init)
 		}
@@ -164,8 +164,8 @@ func (c *checker) sizes() {
 			c.add("architecture.init_scale", "give a small number such as 0.01", "init_scale must be above 0 and at most 1000, not %v", a.InitScale)
 		}
 	}
-	c.parts()
-	if !deep(a.Kind) {
+	c.deepModelKeys()
+	if !hasHiddenLayers(a.Kind) {
 		if a.Hidden != nil {
 			c.add("architecture.hidden", "leave it out", "hidden has no meaning for kind %s", a.Kind)
 		}
@@ -186,8 +186,8 @@ func (c *checker) layers(key string, widths []int) {
 	}
 }
 
-// parts validates the spec keys that only some of the architectures with hidden layers accept.
-func (c *checker) parts() {
+// deepModelKeys validates the spec keys that only some of the architectures with hidden layers accept.
+func (c *checker) deepModelKeys() {
 	a := &c.s.Architecture
 	for _, p := range []struct {
 		key  string
@@ -201,7 +201,7 @@ func (c *checker) parts() {
 		{"dropout", a.Dropout != 0, ""},
 		{"precision", a.Precision != "", ""},
 	} {
-		if p.set && (p.kind != "" && a.Kind != p.kind || p.kind == "" && !deep(a.Kind)) {
+		if p.set && (p.kind != "" && a.Kind != p.kind || p.kind == "" && !hasHiddenLayers(a.Kind)) {
 			c.add("architecture."+p.key, "leave it out", "%s has no meaning for kind %s", p.key, a.Kind)
 		}
 	}
@@ -209,11 +209,11 @@ func (c *checker) parts() {
 		c.layers("bottom", a.Bottom)
 	}
 	if a.Kind == tidemill.DCN {
-		c.between("architecture.cross_layers", a.CrossLayers, 1, 32)
-		c.between("architecture.rank", a.Rank, 0, 4096)
+		c.requireInRange("architecture.cross_layers", a.CrossLayers, 1, 32)
+		c.requireInRange("architecture.rank", a.Rank, 0, 4096)
 	}
 	precisions := []string{tidemill.Float32, tidemill.BFloat16, tidemill.TF32}
-	e, known := engine.AbilityOf(c.s.Engine)
+	e, known := engine.CapabilitiesOf(c.s.Engine)
 	switch {
 	case a.Precision != "" && !slices.Contains(precisions, a.Precision):
 		c.add("architecture.precision", suggest(a.Precision, precisions), "unknown precision %q", a.Precision)
@@ -225,8 +225,8 @@ func (c *checker) parts() {
 	}
 }
 
-// tablesOf returns the table names of an architecture, or nil if they are unknown.
-func tablesOf(kind string) []string {
+// tableNames returns the table names of an architecture, or nil if they are unknown.
+func tableNames(kind string) []string {
 	switch kind {
 	case tidemill.Linear, tidemill.Logistic, tidemill.Softmax:
 		return []string{"weights"}

@@ -31,21 +31,21 @@ const (
 	autoExpiry = 1 << 20
 )
 
-// automatic fills in the defaults that are specific to architecture auto.
-func automatic(s *tidemill.Spec) {
-	or(&s.Train.Batch, autoBatch)
-	or(&s.Train.FirstBatch, 1)
-	or(&s.Train.Growth, autoGrowth)
-	or(&s.Train.Rest, autoRest)
-	or(&s.Train.MaxRows, autoRows)
+// autoDefaults fills in the defaults that are specific to architecture auto.
+func autoDefaults(s *tidemill.Spec) {
+	setIfZero(&s.Train.Batch, autoBatch)
+	setIfZero(&s.Train.FirstBatch, 1)
+	setIfZero(&s.Train.Growth, autoGrowth)
+	setIfZero(&s.Train.Rest, autoRest)
+	setIfZero(&s.Train.MaxRows, autoRows)
 	if s.Tables == nil {
 		forget := tidemill.TableChoice{Expire: tidemill.Expiry{Every: autoExpiry}}
 		s.Tables = map[string]tidemill.TableChoice{"values": forget, "pairs": forget}
 	}
 }
 
-// auto reports a problem for each key that the spec sets although the architecture "auto" chooses its value.
-func (c *checker) auto() {
+// keysChosenByAuto reports a problem for each key that the spec sets although the architecture "auto" chooses its value.
+func (c *checker) keysChosenByAuto() {
 	s := c.s
 	for _, p := range []struct {
 		path string
@@ -64,7 +64,7 @@ func (c *checker) auto() {
 			c.add(p.path, "leave it out, or choose another architecture", "architecture auto has no %s: it chooses by itself", p.path)
 		}
 	}
-	if e, known := engine.AbilityOf(s.Engine); known && !slices.Contains(e.Kinds, tidemill.Auto) {
+	if e, known := engine.CapabilitiesOf(s.Engine); known && !slices.Contains(e.Kinds, tidemill.Auto) {
 		c.add("engine", "leave it out, or choose another architecture", "engine %s does not support architecture auto", e.Name)
 	}
 	for name, t := range s.Tables {

@@ -34,8 +34,8 @@ func suggest(name string, valid []string) string {
 
 func itoa(i int) string { return strconv.Itoa(i) }
 
-// check returns all problems of s. The defaults of s must be filled in.
-func check(s *tidemill.Spec, schema *arrow.Schema) []problem {
+// findProblems returns all problems of s. The defaults of s must be filled in.
+func findProblems(s *tidemill.Spec, schema *arrow.Schema) []problem {
 	c := checker{s: s}
 	if s.Model == "" {
 		c.add("model", "add model: NAME", "the spec names no model")
@@ -59,7 +59,7 @@ func check(s *tidemill.Spec, schema *arrow.Schema) []problem {
 		c.anomalies(schema != nil)
 	}
 	if s.Architecture.Kind == tidemill.Auto {
-		c.auto()
+		c.keysChosenByAuto()
 	} else {
 		c.optimizers()
 	}
@@ -67,7 +67,7 @@ func check(s *tidemill.Spec, schema *arrow.Schema) []problem {
 	c.train()
 	c.gate()
 	c.serve()
-	c.between("shards", s.Shards, 1, 1<<14)
+	c.requireInRange("shards", s.Shards, 1, 1<<14)
 	if !edition.Exists(s.Rules) {
 		c.add("rules", "", "rules must be %d to %d, not %d", tidemill.RulesBare, tidemill.RulesNow, s.Rules)
 	}
@@ -75,19 +75,19 @@ func check(s *tidemill.Spec, schema *arrow.Schema) []problem {
 		c.add("ignore", "remove ignore or features", "ignore cannot be combined with features, which already lists every column that is used")
 	}
 	c.problems = append(c.problems, windowed.Problems(s, schema)...)
-	schema = windowed.Extend(s, schema)
+	schema = windowed.ExtendSchema(s, schema)
 	if schema != nil {
-		c.times(feature.Extend(s, schema))
+		c.timesUsedAsNumbers(feature.ExtendSchema(s, schema))
 	}
 	return append(c.problems, feature.Problems(s, schema)...)
 }
 
-// times reports a problem for each feature that would use a time column as a plain number. Unix milliseconds are so
+// timesUsedAsNumbers reports a problem for each feature that would use a time column as a plain number. Unix milliseconds are so
 // much larger than other inputs that the model could not learn.
-func (c *checker) times(schema *arrow.Schema) {
+func (c *checker) timesUsedAsNumbers(schema *arrow.Schema) {
 	for i, f := range c.s.Features {
 		at := schema.FieldIndices(f.Column)
-		if len(at) != 1 || c.s.Architecture.Kind == tidemill.Graph || feature.Changes(&f) || f.Standardize != nil || f.Bucketize != nil || f.Hash != nil || f.Vocabulary != nil || f.Part != "" {
+		if len(at) != 1 || c.s.Architecture.Kind == tidemill.Graph || feature.HasNumericSteps(&f) || f.Standardize != nil || f.Bucketize != nil || f.Hash != nil || f.Vocabulary != nil || f.Part != "" {
 			continue
 		}
 		switch schema.Field(at[0]).Type.ID() {
@@ -109,14 +109,14 @@ func (c *checker) add(path, remedy, what string, args ...any) {
 	c.problems = append(c.problems, problem{Path: path, What: fmt.Sprintf(what, args...), Remedy: remedy})
 }
 
-func (c *checker) between(path string, v, lo, hi int) {
+func (c *checker) requireInRange(path string, v, lo, hi int) {
 	if v < lo || v > hi {
 		c.add(path, "", "%s must be %d to %d, not %d", path, lo, hi, v)
 	}
 }
 
-// needs reports a key that the job's edition lacks.
-func (c *checker) needs(path string, what edition.Capability) {
+// requireEdition reports a key that the job's edition lacks.
+func (c *checker) requireEdition(path string, what edition.Capability) {
 	c.add(path, what.Remedy(), "%s needs rules: %d, and the job has rules: %d", path, what.Since(), c.s.Rules)
 }
 

@@ -23,7 +23,7 @@ type decoder struct {
 	errs    []*tidemill.InputError
 	failed  []string // paths whose value could not be read
 	anchors map[string]ast.Node
-	left    allowance
+	left    expansionBudget
 	raw     map[string]bool // paths at which the file has standardize: false
 }
 
@@ -42,7 +42,7 @@ var (
 
 func (d *decoder) spec(root ast.Node) {
 	if isNull(root) {
-		d.fail("", d.doc.Place(""), "the file is empty", "start with model: NAME")
+		d.fail("", d.doc.PositionOf(""), "the file is empty", "start with model: NAME")
 		return
 	}
 	d.value("", root, reflect.ValueOf(d.doc.Spec).Elem())
@@ -55,18 +55,18 @@ func (d *decoder) fail(path string, at tidemill.Place, what, remedy string) {
 }
 
 // stopped reports whether reading has ended early, because of too many problems or aliases.
-func (d *decoder) stopped() bool { return d.left.spent() || len(d.errs) >= expr.MaxProblems }
+func (d *decoder) stopped() bool { return d.left.isExhausted() || len(d.errs) >= expr.MaxProblems }
 
-// charge counts the value n against the file's expansion limit, and reports whether decoding may continue.
-func (d *decoder) charge(path string, n ast.Node) bool {
+// chargeExpansion counts the value n against the file's expansion limit, and reports whether decoding may continue.
+func (d *decoder) chargeExpansion(path string, n ast.Node) bool {
 	s, _ := scalarOf(n)
 	d.left.nodes--
 	d.left.text -= len(s.text)
 	if strings.HasPrefix(path, "columns[") {
 		d.left.columns -= len(s.text)
 	}
-	if d.left.spent() {
-		d.fail("", d.doc.Place(path), "aliases expand without end", "use fewer aliases of long lists and texts")
+	if d.left.isExhausted() {
+		d.fail("", d.doc.PositionOf(path), "aliases expand without end", "use fewer aliases of long lists and texts")
 	}
 	return !d.stopped()
 }
@@ -74,28 +74,30 @@ func (d *decoder) charge(path string, n ast.Node) bool {
 // failedAt reports whether decoding failed at path, below it or above it. A further problem there would only be noise.
 func (d *decoder) failedAt(path string) bool {
 	for _, f := range d.failed {
-		if inside(path, f) || inside(f, path) {
+		if isWithinPath(path, f) || isWithinPath(f, path) {
 			return true
 		}
 	}
 	return false
 }
 
-// inside reports whether path equals outer or lies below it.
-func inside(path, outer string) bool {
+// isWithinPath reports whether path equals outer or lies below it.
+func isWithinPath(path, outer string) bool {
 	rest, ok := strings.CutPrefix(path, outer)
 	return ok && (rest == "" || outer == "" || rest[0] == '.' || rest[0] == '[')
 }
 
-func (d *decoder) place(n ast.Node) tidemill.Place { return placeOf(n.GetToken(), d.doc.File) }
-
-// wrong records the problem that the YAML value at path has the wrong type.
-func (d *decoder) wrong(path string, n ast.Node, want, remedy string) {
-	d.fail(path, d.doc.Place(path), fmt.Sprintf("%s must be %s, not %s", label(path), want, kindOf(n)), remedy)
+func (d *decoder) positionOf(n ast.Node) tidemill.Place {
+	return tokenPosition(n.GetToken(), d.doc.File)
 }
 
-// label returns the text by which an error message refers to the key at path.
-func label(path string) string {
+// failWrongType records the problem that the YAML value at path has the wrong type.
+func (d *decoder) failWrongType(path string, n ast.Node, want, remedy string) {
+	d.fail(path, d.doc.PositionOf(path), fmt.Sprintf("%s must be %s, not %s", keyDisplayName(path), want, describeNodeKind(n)), remedy)
+}
+
+// keyDisplayName returns the text by which an error message refers to the key at path.
+func keyDisplayName(path string) string {
 	if path == "" {
 		return "the spec"
 	}
@@ -118,7 +120,7 @@ func (d *decoder) resolve(path string, n ast.Node) (out ast.Node, ok bool) {
 			s, _ := scalarOf(t.Value)
 			target, known := d.anchors[s.text]
 			if !known {
-				d.fail(path, d.place(t), fmt.Sprintf("unknown alias *%s", s.text), "define the anchor above it")
+				d.fail(path, d.positionOf(t), fmt.Sprintf("unknown alias *%s", s.text), "define the anchor above it")
 				return nil, false
 			}
 			n = target
@@ -128,7 +130,7 @@ func (d *decoder) resolve(path string, n ast.Node) (out ast.Node, ok bool) {
 			return n, true
 		}
 	}
-	d.fail(path, d.doc.Place(path), "aliases are nested too deeply", "")
+	d.fail(path, d.doc.PositionOf(path), "aliases are nested too deeply", "")
 	return nil, false
 }
 
@@ -138,7 +140,7 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 		return
 	}
 	n, ok := d.resolve(path, n)
-	if !ok || !d.charge(path, n) {
+	if !ok || !d.chargeExpansion(path, n) {
 		return
 	}
 	if v.Type() == typeStandardize {
@@ -163,7 +165,7 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 		}
 	}
 	if isNull(n) {
-		d.fail(path, d.doc.Place(path), label(path)+" has no value", "give one, or leave the key out")
+		d.fail(path, d.doc.PositionOf(path), keyDisplayName(path)+" has no value", "give one, or leave the key out")
 		return
 	}
 	switch {
@@ -174,7 +176,7 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 	case v.Type() == typeDelay:
 		d.delay(path, n, v.Addr().Interface().(*tidemill.Delay))
 	case v.Type() == typeAlerts:
-		d.alerts(path, n, v)
+		d.alertBudget(path, n, v)
 	case v.Type() == typeHalfLife:
 		d.halfLife(path, n, v)
 	case v.Type() == typeSpan:
@@ -182,13 +184,13 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 	case v.Type() == typeSeries:
 		d.series(path, n, v)
 	case v.Type() == typeBudget:
-		d.budget(path, n, v.Addr().Interface().(*tidemill.BadBudget))
+		d.rowsOrPercent(path, n, v.Addr().Interface().(*tidemill.BadBudget))
 	case v.Type() == typeOptimizer:
 		d.optimizer(path, n, v.Addr().Interface().(*tidemill.OptimizerChoice))
 	case v.Type() == typeTables:
-		d.tables(path, n, v.Addr().Interface().(*map[string]tidemill.OptimizerChoice))
+		d.tableOptimizers(path, n, v.Addr().Interface().(*map[string]tidemill.OptimizerChoice))
 	case v.Type() == typeChoices:
-		d.choices(path, n, v.Addr().Interface().(*map[string]tidemill.TableChoice))
+		d.tableSettings(path, n, v.Addr().Interface().(*map[string]tidemill.TableChoice))
 	case v.Kind() == reflect.Struct:
 		d.mapping(path, n, v, nil)
 		if v.Type() == typeGate {
@@ -214,8 +216,8 @@ func onOff(g *tidemill.GateSpec) {
 	}
 }
 
-// key returns the YAML key of a struct field, or "" if a file cannot set the field.
-func key(f reflect.StructField) string {
+// yamlKey returns the YAML key of a struct field, or "" if a file cannot set the field.
+func yamlKey(f reflect.StructField) string {
 	k := f.Tag.Get("yaml")
 	if k == "-" && f.Type == typeInterval {
 		return strings.ToLower(f.Name)
@@ -228,15 +230,15 @@ func key(f reflect.StructField) string {
 
 // mapping decodes a mapping into the struct v. If only is not nil, it lists the allowed keys.
 func (d *decoder) mapping(path string, n ast.Node, v reflect.Value, only []string) {
-	pairs, ok := entries(n)
+	pairs, ok := mappingPairs(n)
 	if !ok {
-		d.wrong(path, n, "a mapping", "write keys and values")
+		d.failWrongType(path, n, "a mapping", "write keys and values")
 		return
 	}
 	fields := make(map[string]int)
 	keys := []string{} // must not be nil, because nil allows every key
 	for i := range v.NumField() {
-		if k := key(v.Type().Field(i)); k != "" {
+		if k := yamlKey(v.Type().Field(i)); k != "" {
 			fields[k] = i
 			if only == nil {
 				keys = append(keys, k)
@@ -246,12 +248,12 @@ func (d *decoder) mapping(path string, n ast.Node, v reflect.Value, only []strin
 	if only != nil {
 		keys = only
 	}
-	d.pairs(path, pairs, keys, func(k, at string, n ast.Node) { d.value(at, n, v.Field(fields[k])) })
+	d.forEachPair(path, pairs, keys, func(k, at string, n ast.Node) { d.value(at, n, v.Field(fields[k])) })
 }
 
-// pairs records the position of each pair with an allowed key and calls read for it. It reports all other keys. If keys
+// forEachPair records the position of each pair with an allowed key and calls read for it. It reports all other keys. If keys
 // is nil, every key is allowed. The parser has already rejected duplicate keys.
-func (d *decoder) pairs(path string, pairs []*ast.MappingValueNode, keys []string, read func(k, path string, n ast.Node)) {
+func (d *decoder) forEachPair(path string, pairs []*ast.MappingValueNode, keys []string, read func(k, path string, n ast.Node)) {
 	for _, pair := range pairs {
 		if d.stopped() {
 			return
@@ -262,7 +264,7 @@ func (d *decoder) pairs(path string, pairs []*ast.MappingValueNode, keys []strin
 			if pair.Key.IsMergeKey() {
 				what = "merge keys (<<) are not supported"
 			}
-			d.fail(path+".?", d.place(pair.Key), what, "write the keys out")
+			d.fail(path+".?", d.positionOf(pair.Key), what, "write the keys out")
 			continue
 		}
 		at := s.text
@@ -283,7 +285,7 @@ func (d *decoder) pairs(path string, pairs []*ast.MappingValueNode, keys []strin
 			if path != "" {
 				where = " in " + path
 			}
-			d.fail(instead, d.place(pair.Key), fmt.Sprintf("unknown key %q%s", s.text, where), remedy)
+			d.fail(instead, d.positionOf(pair.Key), fmt.Sprintf("unknown key %q%s", s.text, where), remedy)
 			continue
 		}
 		d.doc.places[at] = d.valuePlace(pair)
@@ -294,11 +296,11 @@ func (d *decoder) pairs(path string, pairs []*ast.MappingValueNode, keys []strin
 // valuePlace returns the position at which to report a problem with a pair's value. That is the value if it is on the
 // key's line, and otherwise the key.
 func (d *decoder) valuePlace(pair *ast.MappingValueNode) tidemill.Place {
-	at := d.place(pair.Key)
+	at := d.positionOf(pair.Key)
 	if isNull(pair.Value) {
 		return at
 	}
-	if v := d.place(pair.Value); v.Line == at.Line {
+	if v := d.positionOf(pair.Value); v.Line == at.Line {
 		switch pair.Value.(type) {
 		case *ast.MappingValueNode: // this node's token is the colon, so use the key's position
 		default:
@@ -318,7 +320,7 @@ func (d *decoder) list(path string, n ast.Node, v reflect.Value) {
 			v.Set(reflect.Append(v, item))
 			return
 		}
-		d.wrong(path, n, "a list", "write [a, b]")
+		d.failWrongType(path, n, "a list", "write [a, b]")
 		return
 	}
 	// The slice is non-nil even if it is empty, because an empty list differs from an absent list.
@@ -338,12 +340,12 @@ func (d *decoder) list(path string, n ast.Node, v reflect.Value) {
 // itemPlace returns the position of a list item. For a mapping, that is the position of its first key.
 func (d *decoder) itemPlace(path string, item ast.Node) tidemill.Place {
 	if item == nil {
-		return d.doc.Place(path)
+		return d.doc.PositionOf(path)
 	}
-	if pairs, ok := entries(item); ok && len(pairs) > 0 {
-		return d.place(pairs[0].Key)
+	if pairs, ok := mappingPairs(item); ok && len(pairs) > 0 {
+		return d.positionOf(pairs[0].Key)
 	}
-	return d.place(item)
+	return d.positionOf(item)
 }
 
 func (d *decoder) scalar(path string, n ast.Node, v reflect.Value) {
@@ -353,18 +355,18 @@ func (d *decoder) scalar(path string, n ast.Node, v reflect.Value) {
 		reflect.Int: "a whole number", reflect.Int64: "a whole number", reflect.Uint64: "a whole number ≥ 0",
 	}[v.Kind()]
 	if !ok {
-		d.wrong(path, n, want, "")
+		d.failWrongType(path, n, want, "")
 		return
 	}
 	remedy := ""
 	if !s.plain && v.Kind() != reflect.String {
-		d.wrong(path, n, want, "write it without quotes")
+		d.failWrongType(path, n, want, "write it without quotes")
 		return
 	}
 	switch v.Kind() {
 	case reflect.String:
 		v.SetString(s.text)
-		d.line(path, n)
+		d.saveExpressionSource(path, n)
 		return
 	case reflect.Bool:
 		switch strings.ToLower(s.text) {
@@ -376,31 +378,31 @@ func (d *decoder) scalar(path string, n ast.Node, v reflect.Value) {
 			return
 		}
 	case reflect.Float64:
-		if f, ok := number(s.text); ok {
+		if f, ok := parseNumber(s.text); ok {
 			v.SetFloat(f)
 			return
 		}
 	case reflect.Int, reflect.Int64:
-		if i, ok := whole(s.text); ok {
+		if i, ok := parseInteger(s.text); ok {
 			v.SetInt(i)
 			return
 		}
 	case reflect.Uint64:
-		if u, err := strconv.ParseUint(digits(s.text), 10, 64); err == nil {
+		if u, err := strconv.ParseUint(stripUnderscores(s.text), 10, 64); err == nil {
 			v.SetUint(u)
 			return
 		}
-		if i, ok := whole(s.text); ok && i >= 0 {
+		if i, ok := parseInteger(s.text); ok && i >= 0 {
 			v.SetUint(uint64(i))
 			return
 		}
 	}
-	d.wrong(path, n, want, remedy)
+	d.failWrongType(path, n, want, remedy)
 }
 
-// line saves the YAML source of the expression at path, including its quotes, if it is written on one line.
-func (d *decoder) line(path string, n ast.Node) {
-	if !expression(path) || d.place(n).Line != d.doc.Place(path).Line {
+// saveExpressionSource saves the YAML source of the expression at path, including its quotes, if it is written on one line.
+func (d *decoder) saveExpressionSource(path string, n ast.Node) {
+	if !allowsExpression(path) || d.positionOf(n).Line != d.doc.PositionOf(path).Line {
 		return
 	}
 	raw := strings.TrimSpace(n.GetToken().Origin)
@@ -413,26 +415,26 @@ func (d *decoder) line(path string, n ast.Node) {
 	d.doc.texts[path] = raw
 }
 
-// expression reports whether the value at path may be an expression.
-func expression(path string) bool {
+// allowsExpression reports whether the value at path may be an expression.
+func allowsExpression(path string) bool {
 	key := path[strings.LastIndexByte(path, '.')+1:]
 	return path == "where" || key == "expr" || strings.HasPrefix(path, "columns[") && (key == "count" || key == "sum" || key == "mean")
 }
 
-func digits(s string) string { return strings.ReplaceAll(s, "_", "") }
+func stripUnderscores(s string) string { return strings.ReplaceAll(s, "_", "") }
 
-// number reads a finite decimal number.
-func number(s string) (float64, bool) {
-	f, err := strconv.ParseFloat(digits(s), 64)
+// parseNumber reads a finite decimal number.
+func parseNumber(s string) (float64, bool) {
+	f, err := strconv.ParseFloat(stripUnderscores(s), 64)
 	return f, err == nil && !math.IsInf(f, 0) && !math.IsNaN(f)
 }
 
-// whole converts text to an integer, which may also be written like 1e6.
-func whole(s string) (int64, bool) {
-	if i, err := strconv.ParseInt(digits(s), 10, 64); err == nil {
+// parseInteger converts text to an integer, which may also be written like 1e6.
+func parseInteger(s string) (int64, bool) {
+	if i, err := strconv.ParseInt(stripUnderscores(s), 10, 64); err == nil {
 		return i, true
 	}
-	f, ok := number(s)
+	f, ok := parseNumber(s)
 	if !ok || f != math.Trunc(f) || math.Abs(f) > 1<<53 {
 		return 0, false
 	}
@@ -443,12 +445,12 @@ func (d *decoder) duration(path string, n ast.Node, v reflect.Value) {
 	const want, remedy = "a duration", "write a number with its unit: 200ms, 5s, 1m30s, 2h, 7d"
 	s, ok := scalarOf(n)
 	if !ok {
-		d.wrong(path, n, want, remedy)
+		d.failWrongType(path, n, want, remedy)
 		return
 	}
 	t, err := Duration(s.text)
 	if err != nil {
-		d.wrong(path, n, want, remedy)
+		d.failWrongType(path, n, want, remedy)
 		return
 	}
 	v.SetInt(int64(t))
@@ -474,31 +476,31 @@ var rowsPattern = regexp.MustCompile(`^([0-9][0-9_]*)\s*rows?$`)
 
 // interval decodes {every: 2s} or {every: 500 rows}, with an optional keep: N.
 func (d *decoder) interval(path string, n ast.Node, v *tidemill.Interval) {
-	pairs, ok := entries(n)
+	pairs, ok := mappingPairs(n)
 	if !ok {
-		d.wrong(path, n, "a mapping", "write {every: 2s} or {every: 500 rows}")
+		d.failWrongType(path, n, "a mapping", "write {every: 2s} or {every: 500 rows}")
 		return
 	}
 	if len(pairs) == 0 {
-		d.fail(path, d.doc.Place(path), path+" is empty", "write {every: 2s} or {every: 500 rows}")
+		d.fail(path, d.doc.PositionOf(path), path+" is empty", "write {every: 2s} or {every: 500 rows}")
 		return
 	}
-	d.pairs(path, pairs, []string{"every", "keep"}, func(key, at string, n ast.Node) {
+	d.forEachPair(path, pairs, []string{"every", "keep"}, func(key, at string, n ast.Node) {
 		n, ok := d.resolve(at, n)
 		if !ok {
 			return
 		}
 		s, _ := scalarOf(n)
 		if key == "keep" {
-			if keep, ok := whole(s.text); ok && keep > 0 && keep <= 100_000 {
+			if keep, ok := parseInteger(s.text); ok && keep > 0 && keep <= 100_000 {
 				v.Keep = int(keep)
 				return
 			}
-			d.wrong(at, n, "a number of snapshots", "write a whole number from 1 to 100000")
+			d.failWrongType(at, n, "a number of snapshots", "write a whole number from 1 to 100000")
 			return
 		}
 		if m := rowsPattern.FindStringSubmatch(s.text); m != nil {
-			if rows, ok := whole(m[1]); ok && rows > 0 {
+			if rows, ok := parseInteger(m[1]); ok && rows > 0 {
 				v.Rows = rows
 				return
 			}
@@ -506,35 +508,35 @@ func (d *decoder) interval(path string, n ast.Node, v *tidemill.Interval) {
 			v.Time = t
 			return
 		}
-		d.wrong(at, n, "a duration above 0 or a number of rows", "write 2s or 500 rows")
+		d.failWrongType(at, n, "a duration above 0 or a number of rows", "write 2s or 500 rows")
 	})
 }
 
-// budget decodes a number of rows, or a percentage of rows such as 1%.
-func (d *decoder) budget(path string, n ast.Node, v *tidemill.BadBudget) {
+// rowsOrPercent decodes a number of rows, or a percentage of rows such as 1%.
+func (d *decoder) rowsOrPercent(path string, n ast.Node, v *tidemill.BadBudget) {
 	const remedy = "write a number of rows such as 1000, or a share of them such as 1%"
 	s, ok := scalarOf(n)
 	if !ok {
-		d.wrong(path, n, "a number of rows or a share", remedy)
+		d.failWrongType(path, n, "a number of rows or a share", remedy)
 		return
 	}
 	b, err := tidemill.ParseBadBudget(s.text)
 	if err != nil {
-		d.wrong(path, n, "a number of rows of at least 1, or a share above 0% and at most 100%", remedy)
+		d.failWrongType(path, n, "a number of rows of at least 1, or a share above 0% and at most 100%", remedy)
 		return
 	}
 	*v = b
 }
 
-// tables decodes a mapping from table names to their optimizers.
-func (d *decoder) tables(path string, n ast.Node, v *map[string]tidemill.OptimizerChoice) {
-	pairs, ok := entries(n)
+// tableOptimizers decodes a mapping from table names to their optimizers.
+func (d *decoder) tableOptimizers(path string, n ast.Node, v *map[string]tidemill.OptimizerChoice) {
+	pairs, ok := mappingPairs(n)
 	if !ok {
-		d.wrong(path, n, "a mapping", "write {wide: {ftrl: {alpha: 0.1}}}")
+		d.failWrongType(path, n, "a mapping", "write {wide: {ftrl: {alpha: 0.1}}}")
 		return
 	}
 	*v = map[string]tidemill.OptimizerChoice{}
-	d.pairs(path, pairs, nil, func(table, at string, n ast.Node) {
+	d.forEachPair(path, pairs, nil, func(table, at string, n ast.Node) {
 		n, ok := d.resolve(at, n)
 		if !ok {
 			return
@@ -545,15 +547,15 @@ func (d *decoder) tables(path string, n ast.Node, v *map[string]tidemill.Optimiz
 	})
 }
 
-// choices decodes a mapping from table names to their settings, such as {embeddings: {admit: {after: 3}}}.
-func (d *decoder) choices(path string, n ast.Node, v *map[string]tidemill.TableChoice) {
-	pairs, ok := entries(n)
+// tableSettings decodes a mapping from table names to their settings, such as {embeddings: {admit: {after: 3}}}.
+func (d *decoder) tableSettings(path string, n ast.Node, v *map[string]tidemill.TableChoice) {
+	pairs, ok := mappingPairs(n)
 	if !ok {
-		d.wrong(path, n, "a mapping", "write {embeddings: {admit: {after: 3}}}")
+		d.failWrongType(path, n, "a mapping", "write {embeddings: {admit: {after: 3}}}")
 		return
 	}
 	*v = map[string]tidemill.TableChoice{}
-	d.pairs(path, pairs, nil, func(table, at string, n ast.Node) {
+	d.forEachPair(path, pairs, nil, func(table, at string, n ast.Node) {
 		var c tidemill.TableChoice
 		d.value(at, n, reflect.ValueOf(&c).Elem())
 		(*v)[table] = c
@@ -565,22 +567,22 @@ func (d *decoder) optimizer(path string, n ast.Node, v *tidemill.OptimizerChoice
 	kinds := optim.Kinds()
 	if s, ok := scalarOf(n); ok {
 		if _, known := optim.Keys(s.text); !known {
-			d.fail(path, d.doc.Place(path), fmt.Sprintf("unknown optimizer %q", s.text), suggest(s.text, kinds))
+			d.fail(path, d.doc.PositionOf(path), fmt.Sprintf("unknown optimizer %q", s.text), suggest(s.text, kinds))
 			return
 		}
 		v.Kind = s.text
 		return
 	}
-	pairs, ok := entries(n)
+	pairs, ok := mappingPairs(n)
 	if !ok {
-		d.wrong(path, n, "a mapping", "write {adam: {lr: 0.001}}")
+		d.failWrongType(path, n, "a mapping", "write {adam: {lr: 0.001}}")
 		return
 	}
 	if len(pairs) != 1 {
-		d.fail(path, d.doc.Place(path), fmt.Sprintf("%s must name exactly one optimizer, not %d", path, len(pairs)), "write {adam: {lr: 0.001}}")
+		d.fail(path, d.doc.PositionOf(path), fmt.Sprintf("%s must name exactly one optimizer, not %d", path, len(pairs)), "write {adam: {lr: 0.001}}")
 		return
 	}
-	d.pairs(path, pairs, kinds, func(kind, at string, n ast.Node) {
+	d.forEachPair(path, pairs, kinds, func(kind, at string, n ast.Node) {
 		v.Kind = kind
 		n, ok := d.resolve(at, n)
 		if !ok || isNull(n) {

@@ -14,23 +14,23 @@ import (
 // Defaults fills in every default that s omits. If s names no edition of the learning rules (Spec.Rules), it gets the
 // current one. Calling Defaults again changes nothing.
 func Defaults(s *tidemill.Spec) {
-	or(&s.Rules, tidemill.RulesNow)
-	complete(s)
+	setIfZero(&s.Rules, tidemill.RulesNow)
+	fillDefaults(s)
 }
 
-// complete fills in the defaults of s. They depend on the edition of the learning rules in s.Rules.
-func complete(s *tidemill.Spec) {
+// fillDefaults fills in the defaults of s. They depend on the edition of the learning rules in s.Rules.
+func fillDefaults(s *tidemill.Spec) {
 	if s.Stream.From == "" && s.Stream.Offsets == nil {
 		s.Stream.From = "earliest"
 	}
 	if s.Dedup.Column != "" {
-		or(&s.Dedup.Within, time.Hour)
+		setIfZero(&s.Dedup.Within, time.Hour)
 	}
 	if s.Series.On() && s.Series.Periods == nil {
 		s.Series.Periods = series.Periods(s.Series.Step)
 	}
 	for i := range s.Columns {
-		or(&s.Columns[i].Within, s.Columns[i].Period)
+		setIfZero(&s.Columns[i].Within, s.Columns[i].Period)
 	}
 	if !s.HasLabel() {
 		anomalyDefaults(s)
@@ -41,7 +41,7 @@ func complete(s *tidemill.Spec) {
 		for _, c := range s.Columns {
 			if c.Name == f.Column && c.Recent != "" && f.Length == 0 { // by default, a feature on a history column reads all of its values
 				f.MultiHot = cmp.Or(f.MultiHot, &tidemill.MultiHot{})
-				or(&f.MultiHot.Max, c.N)
+				setIfZero(&f.MultiHot.Max, c.N)
 			}
 		}
 		feature.Defaults(f)
@@ -52,19 +52,19 @@ func complete(s *tidemill.Spec) {
 	switch {
 	case !s.HasLabel():
 	case s.Architecture.Kind == tidemill.Auto:
-		architecture(s)
-		automatic(s)
+		architectureDefaults(s)
+		autoDefaults(s)
 	default:
-		architecture(s)
-		optimizers(s)
+		architectureDefaults(s)
+		optimizerDefaults(s)
 	}
 	trainDefaults(s)
-	or(&s.Shards, tidemill.DefaultShards)
+	setIfZero(&s.Shards, tidemill.DefaultShards)
 	gateDefaults(&s.Gate)
 	serveDefaults(&s.Serve)
 }
 
-func or[T int | int64 | float64 | time.Duration](v *T, def T) {
+func setIfZero[T int | int64 | float64 | time.Duration](v *T, def T) {
 	if *v == 0 {
 		*v = def
 	}
@@ -104,8 +104,8 @@ func clone(s *tidemill.Spec) *tidemill.Spec {
 // noZero reports a problem if the file has an explicit zero at path. def is the key's default.
 type noZero func(path string, zero bool, def any, remedy string)
 
-// zeros reports the explicit zeros that a non-zero default would silently replace.
-func zeros(d *Document) []problem {
+// reportExplicitZeros reports the explicit zeros that a non-zero default would silently replace.
+func reportExplicitZeros(d *Document) []problem {
 	s := d.Spec
 	c := checker{s: s}
 	refuse := func(path string, zero bool, def any, remedy string) {

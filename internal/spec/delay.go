@@ -19,10 +19,10 @@ func ParseDelay(text string) (tidemill.Delay, error) {
 		return tidemill.Delay{Forever: true}, nil
 	}
 	if span, ok := parseSpan(text); ok && span.Months > 0 { // a label is that many months old, however short they are
-		return tidemill.Delay{Time: series.Shortest(span.Months)}, nil
+		return tidemill.Delay{Time: series.MinMonthsDuration(span.Months)}, nil
 	}
 	if m := rowsPattern.FindStringSubmatch(text); m != nil {
-		if rows, ok := whole(m[1]); ok {
+		if rows, ok := parseInteger(m[1]); ok {
 			return tidemill.Delay{Rows: rows}, nil
 		}
 	} else if t, err := Duration(text); err == nil && t >= 0 {
@@ -35,7 +35,7 @@ func (d *decoder) delay(path string, n ast.Node, v *tidemill.Delay) {
 	s, _ := scalarOf(n)
 	delay, err := ParseDelay(s.text)
 	if err != nil {
-		d.wrong(path, n, "a delay", delayForms)
+		d.failWrongType(path, n, "a delay", delayForms)
 		return
 	}
 	*v = delay
@@ -50,7 +50,7 @@ func (c *checker) delay(withTopic bool) {
 	case d.Time < 0 || d.Rows < 0 || d.Time != 0 && d.Rows != 0 || d.Forever && (d.Time != 0 || d.Rows != 0):
 		c.add(path, delayForms, "label.delay is negative, or has more than one value")
 	case !edition.LabelDelay.In(c.s.Rules):
-		c.needs(path, edition.LabelDelay)
+		c.requireEdition(path, edition.LabelDelay)
 	case d.Time > 0 && d.Time < time.Millisecond:
 		c.add(path, "write 1ms or more, or 0", "label.delay is %s, and event times are in milliseconds", d)
 	case d.Time > 0 && c.s.Time.Column == "" && withTopic:

@@ -14,7 +14,7 @@ import (
 // engine checks the spec's engine and device. Whether they are available is checked by the node that runs the job.
 func (c *checker) engine() {
 	s := c.s
-	a, known := engine.AbilityOf(s.Engine)
+	a, known := engine.CapabilitiesOf(s.Engine)
 	switch {
 	case known:
 	case s.Engine == tidemill.DeviceCUDA:
@@ -22,7 +22,7 @@ func (c *checker) engine() {
 	default:
 		c.add("engine", suggest(s.Engine, engine.Names()), "unknown engine %q", s.Engine)
 	}
-	if i := feature.Attends(s); i >= 0 && known && !a.Attention {
+	if i := feature.FirstAttentionFeature(s); i >= 0 && known && !a.Attention {
 		c.add(fmt.Sprintf("features[%d].multi_hot.attend", i), "use engine: native, or leave attend out", "engine %s does not compute attention", a.Name)
 	}
 	number, numbered := strings.CutPrefix(s.Device, tidemill.DeviceCUDA+":")

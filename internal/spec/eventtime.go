@@ -15,7 +15,7 @@ func (c *checker) eventTime(withTopic bool) {
 		switch {
 		case value == "":
 		case !edition.EventTimeKeys.In(s.Rules):
-			c.needs(path, edition.EventTimeKeys)
+			c.requireEdition(path, edition.EventTimeKeys)
 		case column && withTopic && s.Time.Column == "":
 			c.add(path, "name the column in time.column", "%s needs a column with the rows' event time", path)
 		}
@@ -27,7 +27,7 @@ func (c *checker) eventTime(withTopic bool) {
 	case len(u.ID) == 0 && u.Where != "":
 		c.add("updates.where", "add id: to updates", "updates.where needs the columns that identify a row")
 	case len(u.ID) > 0 && !edition.UpdatedRows.In(s.Rules):
-		c.needs("updates.id", edition.UpdatedRows)
+		c.requireEdition("updates.id", edition.UpdatedRows)
 	}
 	if from := s.Stream.FromEventTime; from != "" {
 		if _, err := time.Parse(time.RFC3339, from); err != nil {

@@ -12,11 +12,11 @@ const gateClip = 0.5
 func gateDefaults(g *tidemill.GateSpec) {
 	orText(&g.Mode, tidemill.GateOn)
 	orText(&g.Prove, tidemill.ProveLine)
-	or(&g.Margin, 0.01)
-	or(&g.Alpha, 0.01)
-	or(&g.Clip, gateClip)
-	or(&g.MinExamples, 1000)
-	or(&g.MaxExamples, 20*min(g.MinExamples, 1<<58))
+	setIfZero(&g.Margin, 0.01)
+	setIfZero(&g.Alpha, 0.01)
+	setIfZero(&g.Clip, gateClip)
+	setIfZero(&g.MinExamples, 1000)
+	setIfZero(&g.MaxExamples, 20*min(g.MinExamples, 1<<58))
 }
 
 func gateZeros(g *tidemill.GateSpec, refuse noZero) {

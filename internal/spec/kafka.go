@@ -53,7 +53,7 @@ func (c *checker) kafka(path string, k *tidemill.KafkaSpec) {
 	}
 	only("message", k.Message != "", tidemill.KafkaAvro, tidemill.KafkaProtobuf)
 	if k.Message != "" && k.Proto == "" && !edition.RecordSchemas.In(c.s.Rules) {
-		c.needs(path+".message", edition.RecordSchemas)
+		c.requireEdition(path+".message", edition.RecordSchemas)
 	}
 	if u, err := url.Parse(k.Registry); k.Registry != "" && (err != nil || u.Host == "" || u.User != nil) {
 		c.add(path+".registry", "write http://HOST:8081, and put credentials in registry_user and registry_password_file", "this is not a valid schema registry URL")
@@ -66,7 +66,7 @@ func (c *checker) kafka(path string, k *tidemill.KafkaSpec) {
 	case format == tidemill.KafkaCSV && len(k.Schema) == 0:
 		c.add(path+".schema", "add schema: [{name: NAME, type: TYPE}, …]", "format %s needs the columns' names and types", format)
 	}
-	c.columns(path+".schema", k.Schema)
+	c.kafkaColumns(path+".schema", k.Schema)
 	if t := k.TLS; t != nil && (t.Cert == "") != (t.Key == "") {
 		c.add(path+".tls", "give both files, or neither", "cert and key belong together")
 	}
@@ -84,7 +84,7 @@ func (c *checker) kafka(path string, k *tidemill.KafkaSpec) {
 	}
 }
 
-func (c *checker) columns(path string, columns []tidemill.ColumnSpec) {
+func (c *checker) kafkaColumns(path string, columns []tidemill.ColumnSpec) {
 	seen := map[string]bool{}
 	for i, col := range columns {
 		at := fmt.Sprintf("%s[%d]", path, i)
@@ -102,7 +102,7 @@ func (c *checker) columns(path string, columns []tidemill.ColumnSpec) {
 		case col.Unit == "":
 		case col.Type != "timestamp":
 			c.add(at+".unit", "leave it out", "unit has no meaning for type %s", col.Type)
-		case rows.UnitOf(col.Unit) == 0:
+		case rows.UnixTimeUnit(col.Unit) == 0:
 			c.add(at+".unit", "use days, s, ms, us or ns", "unknown unit %q", col.Unit)
 		}
 		switch _, err := zone.New(col.Zone); {
@@ -112,7 +112,7 @@ func (c *checker) columns(path string, columns []tidemill.ColumnSpec) {
 		case err != nil:
 			c.add(at+".zone", "write one such as Europe/Berlin, America/New_York or UTC", "there is no time zone %q", col.Zone)
 		case !edition.LocalTimes.In(c.s.Rules):
-			c.needs(at+".zone", edition.LocalTimes)
+			c.requireEdition(at+".zone", edition.LocalTimes)
 		}
 	}
 }
@@ -125,5 +125,5 @@ func CheckKafka(k *tidemill.KafkaSpec) error {
 	for _, p := range c.problems {
 		errs = append(errs, &tidemill.InputError{What: p.What, Remedy: p.Remedy})
 	}
-	return joined(errs)
+	return joinSortedErrors(errs)
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-func optimizers(s *tidemill.Spec) {
+func optimizerDefaults(s *tidemill.Spec) {
 	o := &s.Optimizer
 	sparse, dense := defaultOptimizers(s)
-	if o.Average == nil && o.Dense.Kind == "" && edition.TunedDefaults.In(s.Rules) && linear(s.Architecture.Kind) {
+	if o.Average == nil && o.Dense.Kind == "" && edition.TunedDefaults.In(s.Rules) && isLinear(s.Architecture.Kind) {
 		// Correlated numeric features need a high learning rate. Averaging the weights removes the noise that a high
 		// rate causes.
 		o.Average = &tidemill.AverageSpec{Decay: 0.9999, Dense: true}
@@ -35,13 +35,13 @@ func defaultOptimizers(s *tidemill.Spec) (sparse, dense tidemill.OptimizerChoice
 		return tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: rate, Initial: initial, Memory: 1000}
 	}
 	switch {
-	case edition.TunedDefaults.In(s.Rules) && deep(kind):
+	case edition.TunedDefaults.In(s.Rules) && hasHiddenLayers(kind):
 		return fading(0.1, 0.3), fading(0.05, 1)
 	case edition.TunedDefaults.In(s.Rules) && kind == tidemill.FM:
 		return fading(0.2, 0.3), fading(0.1, 1)
 	case edition.TunedDefaults.In(s.Rules) && kind != tidemill.Graph:
 		return fading(0.2, 0.3), fading(0.7, 10)
-	case linear(kind):
+	case isLinear(kind):
 		return tidemill.OptimizerChoice{Kind: tidemill.FTRL, Alpha: 0.1, Beta: 1}, tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: 0.05}
 	}
 	return tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: 0.05}, tidemill.OptimizerChoice{Kind: tidemill.Adam, LR: 0.001}
@@ -66,7 +66,7 @@ func (c *checker) optimizers() {
 	c.optimizer("optimizer.dense", &o.Dense)
 	for _, table := range slices.Sorted(maps.Keys(o.Tables)) {
 		choice, path := o.Tables[table], "optimizer.tables."+table
-		c.table(path, table)
+		c.tableExists(path, table)
 		c.optimizer(path, &choice)
 	}
 	if n := o.ClipNorm; !(n >= 0 && n <= 1e12) {

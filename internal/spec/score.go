@@ -6,9 +6,9 @@ import (
 	"github.com/tidemill/tidemill/internal/expr"
 )
 
-// scores rewrites each column that uses the score key as the equivalent expression: score: model.txt becomes
+// rewriteScoreColumns rewrites each column that uses the score key as the equivalent expression: score: model.txt becomes
 // SCORE('model.txt').
-func scores(d *Document) []problem {
+func rewriteScoreColumns(d *Document) []problem {
 	c := checker{s: d.Spec}
 	for i := range d.Spec.Columns {
 		m := &d.Spec.Columns[i]
@@ -19,7 +19,7 @@ func scores(d *Document) []problem {
 		case m.Score != "" && m.Expr != "":
 			c.add(at+".score", "move one of them to another column", "a column cannot have both score and expr")
 		case m.Score != "":
-			m.Expr = expr.Score(m.Score, m.Class, m.Inputs)
+			m.Expr = expr.ScoreExpression(m.Score, m.Class, m.Inputs)
 		}
 		m.Score, m.Class, m.Inputs = "", "", nil
 	}

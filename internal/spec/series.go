@@ -42,7 +42,7 @@ func (d *decoder) span(path string, n ast.Node, v reflect.Value) {
 	s, _ := scalarOf(n)
 	span, ok := parseSpan(s.text)
 	if !ok {
-		d.wrong(path, n, "a length of time", "write a duration such as 1h or 7d, or months, such as 1 month")
+		d.failWrongType(path, n, "a length of time", "write a duration such as 1h or 7d, or months, such as 1 month")
 		return
 	}
 	v.Set(reflect.ValueOf(span))
@@ -57,7 +57,7 @@ func (d *decoder) series(path string, n ast.Node, v reflect.Value) {
 	case s.text == seriesOff || s.text == "false":
 		v.Set(reflect.ValueOf(tidemill.SeriesSpec{Off: true}))
 	default:
-		d.wrong(path, n, "a mapping or off", "write {by: [store], step: 1d}")
+		d.failWrongType(path, n, "a mapping or off", "write {by: [store], step: 1d}")
 	}
 }
 
@@ -69,7 +69,7 @@ func (c *checker) series(withTopic bool) {
 	case !s.Series.On() && s.Series.By == nil && s.Series.Periods == nil:
 		return
 	case !edition.Series.In(s.Rules):
-		c.needs(path, edition.Series)
+		c.requireEdition(path, edition.Series)
 	case s.Label.Delay.Time <= 0 || s.Label.Delay.Time > longestSpan:
 		c.add(path, "state in label.delay how far ahead to forecast, such as 7d", "series needs a label.delay that is a duration of at most ten years")
 	case !s.Series.On():
@@ -81,7 +81,7 @@ func (c *checker) series(withTopic bool) {
 		if s.Features != nil {
 			c.add(path, "write label.type: regression and architecture.kind: auto, or leave series out", "series needs a regression by architecture auto")
 		}
-	case series.Millis(step) < time.Second.Milliseconds() || series.Millis(step) > longestSpan.Milliseconds() || step.Time%time.Millisecond != 0:
+	case series.SpanMillis(step) < time.Second.Milliseconds() || series.SpanMillis(step) > longestSpan.Milliseconds() || step.Time%time.Millisecond != 0:
 		c.add(path+".step", "write 1s or more, and at most ten years", "a step of %s is out of range", step)
 	case len(s.Series.Periods) > series.MaxPeriods:
 		c.add(path+".periods", fmt.Sprintf("name %d or fewer", series.MaxPeriods), "%d periods are too many", len(s.Series.Periods))
@@ -89,9 +89,9 @@ func (c *checker) series(withTopic bool) {
 
 	for i, period := range s.Series.Periods {
 		at := fmt.Sprintf("%s.periods[%d]", path, i)
-		_, whole := series.StepsIn(period, step)
+		_, whole := series.StepsPerPeriod(period, step)
 		switch {
-		case !whole || series.Millis(period) > longestSpan.Milliseconds():
+		case !whole || series.SpanMillis(period) > longestSpan.Milliseconds():
 			c.add(at, "write two or more whole steps, and at most ten years", "a period of %s does not fit a step of %s", period, step)
 		case slices.Contains(s.Series.Periods[:i], period):
 			c.add(at, "name it once", "the period %s is given twice", period)

@@ -7,8 +7,8 @@ import (
 )
 
 func serveDefaults(v *tidemill.ServeSpec) {
-	or(&v.MaxBatch, 1024)
-	or(&v.Keep, 2)
+	setIfZero(&v.MaxBatch, 1024)
+	setIfZero(&v.Keep, 2)
 }
 
 func serveZeros(v *tidemill.ServeSpec, refuse noZero) {
@@ -17,8 +17,8 @@ func serveZeros(v *tidemill.ServeSpec, refuse noZero) {
 }
 
 func (c *checker) serve() {
-	c.between("serve.max_batch", c.s.Serve.MaxBatch, 1, 1<<20)
-	c.between("serve.keep", c.s.Serve.Keep, 1, 1000)
+	c.requireInRange("serve.max_batch", c.s.Serve.MaxBatch, 1, 1<<20)
+	c.requireInRange("serve.keep", c.s.Serve.Keep, 1, 1000)
 	if every := c.s.Serve.Every; every < 0 || every > time.Hour {
 		c.add("serve.every", "write a time such as 1s, or leave it out", "serve.every must be 0 to 1h, not %v", every)
 	}

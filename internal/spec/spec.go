@@ -40,11 +40,11 @@ func (d *Document) Change(f func(s *tidemill.Spec)) {
 	}
 }
 
-// By reinterprets the file under the given edition of the learning rules (Spec.Rules), with that edition's defaults. It
+// ApplyEdition reinterprets the file under the given edition of the learning rules (Spec.Rules), with that edition's defaults. It
 // does nothing if the file names its own edition, and reports whether the edition has changed. Call it before Fill,
 // because it keeps only what the file, Change and Label have set.
-func (d *Document) By(rules int) bool {
-	if d.written == nil || d.Says("rules") || edition.Same(d.Spec.Rules, rules) {
+func (d *Document) ApplyEdition(rules int) bool {
+	if d.written == nil || d.SetsKey("rules") || edition.Same(d.Spec.Rules, rules) {
 		return false
 	}
 	d.written.Rules = rules
@@ -52,13 +52,15 @@ func (d *Document) By(rules int) bool {
 		d.pending.Rules = rules
 	}
 	s := clone(d.written)
-	complete(s)
+	fillDefaults(s)
 	d.Spec = s
 	return true
 }
 
-// Within calls By if the spec's edition is newer than the given one. It reports whether it lowered the edition.
-func (d *Document) Within(rules int) bool { return !edition.Knows(rules, d.Spec.Rules) && d.By(rules) }
+// CapEdition calls By if the spec's edition is newer than the given one. It reports whether it lowered the edition.
+func (d *Document) CapEdition(rules int) bool {
+	return !edition.CanRun(rules, d.Spec.Rules) && d.ApplyEdition(rules)
+}
 
 // Label replaces the label spec as if the file had contained l, and updates the defaults that depend on it. It keeps
 // the label's delay, and other settings made since the file was read.
@@ -72,10 +74,10 @@ func (d *Document) Label(l tidemill.LabelSpec) {
 		return
 	}
 	before := clone(d.written)
-	complete(before)
+	fillDefaults(before)
 	d.written.Label = l
 	after := clone(d.written)
-	complete(after)
+	fillDefaults(after)
 	was, is, out := reflect.ValueOf(before).Elem(), reflect.ValueOf(after).Elem(), reflect.ValueOf(d.Spec).Elem()
 	for i := range is.NumField() {
 		if !reflect.DeepEqual(was.Field(i).Interface(), is.Field(i).Interface()) {
@@ -91,13 +93,15 @@ func (d *Document) Fill(choose func(s *tidemill.Spec) error) error {
 	if err := choose(s); err != nil {
 		return err
 	}
-	complete(s)
+	fillDefaults(s)
 	d.Spec, d.pending = s, nil
 	return d.Check(nil)
 }
 
-// open reports whether the features of s must be inferred. A graph defines its own inputs.
-func open(s *tidemill.Spec) bool { return s.Features == nil && s.Architecture.Kind != tidemill.Graph }
+// needsInferredFeatures reports whether the features of s must be inferred. A graph defines its own inputs.
+func needsInferredFeatures(s *tidemill.Spec) bool {
+	return s.Features == nil && s.Architecture.Kind != tidemill.Graph
+}
 
 // resolvedByFill reports whether p concerns a setting that Fill will choose. s must be a spec without features.
 func resolvedByFill(s *tidemill.Spec, p problem) bool {
@@ -118,31 +122,31 @@ func Parse(data []byte, file string) (*Document, error) {
 		return nil, err
 	}
 	doc := &Document{Spec: &tidemill.Spec{}, File: file, places: map[string]tidemill.Place{"": {File: file, Line: 1, Column: 1}}}
-	d := decoder{doc: doc, left: allowanceOf(len(data)), raw: map[string]bool{}}
+	d := decoder{doc: doc, left: newExpansionBudget(len(data)), raw: map[string]bool{}}
 	d.spec(root)
 	if d.stopped() {
-		return nil, joined(d.errs)
+		return nil, joinSortedErrors(d.errs)
 	}
-	problems := append(zeros(doc), scores(doc)...)
+	problems := append(reportExplicitZeros(doc), rewriteScoreColumns(doc)...)
 	if p := tooCostly(doc.Spec, len(data)); p != nil {
-		return nil, joined(append(d.errs, doc.locate(*p)))
+		return nil, joinSortedErrors(append(d.errs, doc.toInputError(*p)))
 	}
-	if !doc.Says("rules") {
+	if !doc.SetsKey("rules") {
 		doc.Spec.Rules = tidemill.RulesNow
 	}
 	doc.written = clone(doc.Spec)
-	if open(doc.Spec) {
+	if needsInferredFeatures(doc.Spec) {
 		doc.pending = clone(doc.Spec)
 	}
-	complete(doc.Spec)
-	problems = append(problems, check(doc.Spec, nil)...)
+	fillDefaults(doc.Spec)
+	problems = append(problems, findProblems(doc.Spec, nil)...)
 	for _, p := range problems {
 		if !d.stopped() && !d.failedAt(p.Path) && !(doc.Open() && resolvedByFill(doc.Spec, p)) {
-			d.errs = append(d.errs, doc.locate(p))
+			d.errs = append(d.errs, doc.toInputError(p))
 		}
 	}
 	if len(d.errs) > 0 {
-		return nil, joined(d.errs)
+		return nil, joinSortedErrors(d.errs)
 	}
 	return doc, nil
 }
@@ -152,47 +156,47 @@ func Parse(data []byte, file string) (*Document, error) {
 // that of Parse.
 func (d *Document) Check(schema *arrow.Schema) error {
 	var errs []*tidemill.InputError
-	feature.Complete(d.Spec, windowed.Extend(d.Spec, schema))
-	for _, p := range check(d.Spec, schema) {
-		errs = append(errs, d.locate(p))
+	feature.SetTypeDefaults(d.Spec, windowed.ExtendSchema(d.Spec, schema))
+	for _, p := range findProblems(d.Spec, schema) {
+		errs = append(errs, d.toInputError(p))
 	}
-	return joined(errs)
+	return joinSortedErrors(errs)
 }
 
 // CheckColumns checks only that the columns of the features exist, and have types that their transforms accept. The error
 // is like that of Parse.
 func (d *Document) CheckColumns(schema *arrow.Schema) error {
 	var errs []*tidemill.InputError
-	for _, p := range feature.Problems(d.Spec, windowed.Extend(d.Spec, schema)) {
-		errs = append(errs, d.locate(p))
+	for _, p := range feature.Problems(d.Spec, windowed.ExtendSchema(d.Spec, schema)) {
+		errs = append(errs, d.toInputError(p))
 	}
-	return joined(errs)
+	return joinSortedErrors(errs)
 }
 
-// Place returns the file position of the part of the spec at path, such as "features[2].clip". If the file omits that
+// PositionOf returns the file position of the part of the spec at path, such as "features[2].clip". If the file omits that
 // part, Place returns the position of the nearest enclosing part.
-func (d *Document) Place(path string) tidemill.Place {
+func (d *Document) PositionOf(path string) tidemill.Place {
 	for {
 		if at, ok := d.places[path]; ok {
 			return at
 		}
-		path = parent(path)
+		path = parentPath(path)
 	}
 }
 
-// Says reports whether the file explicitly sets the key at path. Defaults do not count.
-func (d *Document) Says(path string) bool {
+// SetsKey reports whether the file explicitly sets the key at path. Defaults do not count.
+func (d *Document) SetsKey(path string) bool {
 	_, ok := d.places[path]
 	return ok
 }
 
-// parent cuts the last key or index off path.
-func parent(path string) string {
+// parentPath cuts the last key or index off path.
+func parentPath(path string) string {
 	return path[:max(strings.LastIndexByte(path, '.'), strings.LastIndexByte(path, '['), 0)]
 }
 
-func (d *Document) locate(p problem) *tidemill.InputError {
-	at := d.Place(p.Path)
+func (d *Document) toInputError(p problem) *tidemill.InputError {
+	at := d.PositionOf(p.Path)
 	if raw := d.texts[p.Path]; raw != "" && p.Line == 1 && at.Column > 0 {
 		at.Column += sourceOffset(raw, p.Column-1)
 	}
@@ -220,12 +224,12 @@ func sourceOffset(raw string, n int) int {
 func (d *Document) Columns(schema *arrow.Schema) (*expr.Columns, error) {
 	var errs []*tidemill.InputError
 	for _, p := range expr.Problems(d.Spec, schema) {
-		errs = append(errs, d.locate(problem{Path: p.Path, What: p.What, Remedy: p.Remedy, Line: p.Line, Column: p.Column}))
+		errs = append(errs, d.toInputError(problem{Path: p.Path, What: p.What, Remedy: p.Remedy, Line: p.Line, Column: p.Column}))
 	}
 	if errs != nil {
-		return nil, joined(errs)
+		return nil, joinSortedErrors(errs)
 	}
-	return expr.Of(d.Spec, schema)
+	return expr.CompileSpec(d.Spec, schema)
 }
 
 // Check checks a spec that has no file. schema is the schema of its topic, and may be nil. Zero fields stand for the
@@ -233,17 +237,17 @@ func (d *Document) Columns(schema *arrow.Schema) (*expr.Columns, error) {
 // naming the part of the spec.
 func Check(s *tidemill.Spec, schema *arrow.Schema) error {
 	s = clone(s)
-	complete(s)
+	fillDefaults(s)
 	var errs []*tidemill.InputError
-	for _, p := range check(s, schema) {
+	for _, p := range findProblems(s, schema) {
 		errs = append(errs, &tidemill.InputError{What: p.Path + ": " + p.What, Remedy: p.Remedy})
 	}
-	return joined(errs)
+	return joinSortedErrors(errs)
 }
 
-// joined sorts errs by position and joins them into one error, or returns nil if there are none. At expr.MaxProblems
+// joinSortedErrors sorts errs by position and joins them into one error, or returns nil if there are none. At expr.MaxProblems
 // errors it adds a note that the check stopped.
-func joined(errs []*tidemill.InputError) error {
+func joinSortedErrors(errs []*tidemill.InputError) error {
 	slices.SortStableFunc(errs, func(a, b *tidemill.InputError) int {
 		if a.Place.Line != b.Place.Line {
 			return a.Place.Line - b.Place.Line

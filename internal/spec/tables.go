@@ -13,13 +13,13 @@ import (
 func (c *checker) tables() {
 	for _, name := range slices.Sorted(maps.Keys(c.s.Tables)) {
 		t, path := c.s.Tables[name], "tables."+name
-		c.table(path, name)
+		c.tableExists(path, name)
 		if _, ok := quant.Parse(t.Values); !ok {
 			c.add(path+".values", suggest(t.Values, quant.Names()), "unknown values %q", t.Values)
 		}
 		if e := t.Expire; e != (tidemill.Expiry{}) {
 			c.atLeast(path+".expire.every", e.Every, 1000)
-			c.between(path+".expire.uses", e.Uses, 0, 1<<20)
+			c.requireInRange(path+".expire.uses", e.Uses, 0, 1<<20)
 		}
 		a, path := t.Admit, path+".admit"
 		switch {
@@ -28,7 +28,7 @@ func (c *checker) tables() {
 		case a.Probability != 0 && !(a.Probability > 0 && a.Probability < 1):
 			c.add(path+".probability", "give a share such as 0.1", "%s.probability must be above 0 and below 1, not %v", path, a.Probability)
 		case a.After != 0:
-			c.between(path+".after", a.After, 2, 255)
+			c.requireInRange(path+".after", a.After, 2, 255)
 		}
 		if a.Counters != 0 && a.After == 0 {
 			c.add(path+".counters", "leave it out, or set after", "%s.counters has no meaning without after", path)
@@ -38,10 +38,10 @@ func (c *checker) tables() {
 	}
 }
 
-// table checks that the architecture has the named table. A graph is not checked, because only its file lists its
+// tableExists checks that the architecture has the named table. A graph is not checked, because only its file lists its
 // tables.
-func (c *checker) table(path, name string) {
-	has := tablesOf(c.s.Architecture.Kind)
+func (c *checker) tableExists(path, name string) {
+	has := tableNames(c.s.Architecture.Kind)
 	if has == nil || slices.Contains(has, name) {
 		return
 	}

@@ -28,7 +28,7 @@ func tokenize(text string) token.Tokens {
 			inValue = len(open) > 0
 		default:
 			if n := plainRun(tokens[i:]); inValue && n > 1 {
-				t, i = join(tokens[i:i+n]), i+n-1
+				t, i = joinTokens(tokens[i:i+n]), i+n-1
 			}
 		}
 		t.Prev, t.Next = nil, nil
@@ -59,7 +59,7 @@ func plainRun(tokens token.Tokens) (n int) {
 	return n
 }
 
-func join(tokens token.Tokens) *token.Token {
+func joinTokens(tokens token.Tokens) *token.Token {
 	var origin strings.Builder
 	for _, t := range tokens {
 		origin.WriteString(t.Origin)

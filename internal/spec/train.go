@@ -15,17 +15,17 @@ const DefaultBatch = 512
 
 func trainDefaults(s *tidemill.Spec) {
 	t := &s.Train
-	or(&t.Batch, DefaultBatch)
+	setIfZero(&t.Batch, DefaultBatch)
 	// The architectures auto and graph are excluded, because their own learning rates assume their usual batch sizes.
 	if k := s.Architecture.Kind; edition.SmallFirstBatch.In(s.Rules) && k != tidemill.Auto && k != tidemill.Graph {
-		or(&t.FirstBatch, 1)
-		orText(&t.Reduction, reduction(s))
+		setIfZero(&t.FirstBatch, 1)
+		orText(&t.Reduction, defaultReduction(s))
 	}
-	or(&t.Linger, 200*time.Millisecond)
+	setIfZero(&t.Linger, 200*time.Millisecond)
 	if t.Snapshot.Rows == 0 && t.Snapshot.Time == 0 {
 		t.Snapshot.Time = tidemill.DefaultSnapshotTime
 	}
-	or(&t.Snapshot.Keep, tidemill.DefaultKeep)
+	setIfZero(&t.Snapshot.Keep, tidemill.DefaultKeep)
 	if t.MaxBadRows.IsZero() {
 		t.MaxBadRows.Fraction = 0.01
 	}
@@ -39,9 +39,9 @@ func trainZeros(t *tidemill.TrainSpec, refuse noZero) {
 	refuse("train.linger", t.Linger == 0, "200ms", "give a short time such as 1ms")
 }
 
-// reduction returns the default of train.reduction. It is sum if all optimizers normalize their gradients, because a
+// defaultReduction returns the default of train.reduction. It is sum if all optimizers normalize their gradients, because a
 // row then has the same effect in a large batch as on its own. Other optimizers and clip_norm assume the mean.
-func reduction(s *tidemill.Spec) string {
+func defaultReduction(s *tidemill.Spec) string {
 	o := &s.Optimizer
 	all := o.ClipNorm == 0 && optim.Scales(o.Sparse.Kind) && optim.Scales(o.Dense.Kind)
 	for _, t := range o.Tables {
@@ -55,7 +55,7 @@ func reduction(s *tidemill.Spec) string {
 
 func (c *checker) train() {
 	t := &c.s.Train
-	c.between("train.batch", t.Batch, 1, 1<<20)
+	c.requireInRange("train.batch", t.Batch, 1, 1<<20)
 	// The default round depends on the topic's partitions, so submit checks first_batch against it.
 	laterRound := t.Round == 0 && t.Lanes != 1 && edition.TimeOrder.In(c.s.Rules) && t.Order != tidemill.OrderOff
 	if t.FirstBatch < 0 || t.FirstBatch > max(1, t.Batch, t.Round) && !laterRound {
@@ -77,7 +77,7 @@ func (c *checker) train() {
 	if t.Snapshot.Rows < 0 || t.Snapshot.Time < 0 || t.Snapshot.Rows > 0 && t.Snapshot.Time > 0 {
 		c.add("train.snapshot", "give either a number of rows or a duration, above 0", "train.snapshot has an invalid interval")
 	}
-	c.between("train.snapshot.keep", t.Snapshot.Keep, 0, 100_000) // 0 selects the default
+	c.requireInRange("train.snapshot.keep", t.Snapshot.Keep, 0, 100_000) // 0 selects the default
 	c.atLeast("train.max_rows", t.MaxRows, 0)
 	c.atLeast("train.parallelism", int64(t.Parallelism), 0)
 	c.atLeast("train.ps", int64(t.PS), 0)
@@ -90,8 +90,8 @@ const maxLanes = 256
 // one log.
 func (c *checker) lanes() {
 	t := &c.s.Train
-	c.between("train.lanes", t.Lanes, 0, maxLanes)
-	c.between("train.round", t.Round, 0, 1<<20)
+	c.requireInRange("train.lanes", t.Lanes, 0, maxLanes)
+	c.requireInRange("train.round", t.Round, 0, 1<<20)
 	if all := []string{tidemill.OrderTime, tidemill.OrderOff}; t.Order != "" && !slices.Contains(all, t.Order) {
 		c.add("train.order", suggest(t.Order, all), "unknown order %q", t.Order)
 	}
@@ -102,7 +102,7 @@ func (c *checker) lanes() {
 		switch {
 		case !k.set:
 		case !edition.TimeOrder.In(c.s.Rules):
-			c.needs(k.path, edition.TimeOrder)
+			c.requireEdition(k.path, edition.TimeOrder)
 		case t.Order == tidemill.OrderOff && k.path != "train.order":
 			c.add(k.path, "leave it out", "%s has no meaning with train.order: off, where a round has a batch of each partition", k.path)
 		}
@@ -119,8 +119,8 @@ func (c *checker) lanes() {
 // hot validates the settings for hot rows, the parameter rows that workers cache.
 func (c *checker) hot() {
 	t := &c.s.Train
-	c.between("train.hot_rows", t.HotRows, 0, 10_000_000)
-	c.between("train.hot_batches", t.HotBatches, 0, 1_000_000)
+	c.requireInRange("train.hot_rows", t.HotRows, 0, 10_000_000)
+	c.requireInRange("train.hot_batches", t.HotBatches, 0, 1_000_000)
 	switch {
 	case t.HotRows == 0 && t.HotBatches != 0:
 		c.add("train.hot_batches", "set train.hot_rows, or leave it out", "train.hot_batches has no meaning without train.hot_rows")

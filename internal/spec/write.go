@@ -19,13 +19,13 @@ import (
 // Write formats s as a file that Parse reads as the same job, with every default written out. If features were
 // inferred, comments give the reasons. Offsets that were resolved from stream.from are omitted, because another submit
 // resolves them again.
-func Write(s *tidemill.Spec) []byte { return write(s, false) }
+func Write(s *tidemill.Spec) []byte { return formatYAML(s, false) }
 
 // WriteZeroDelay formats s as a job file, as Write does, and adds an explicit "label.delay: 0". Use it for a job that
 // has no label delay although its topic would imply one.
-func WriteZeroDelay(s *tidemill.Spec) []byte { return write(s, true) }
+func WriteZeroDelay(s *tidemill.Spec) []byte { return formatYAML(s, true) }
 
-func write(s *tidemill.Spec, zeroDelay bool) []byte {
+func formatYAML(s *tidemill.Spec, zeroDelay bool) []byte {
 	c := withoutImplied(clone(s))
 	if c.Stream.From != "" {
 		c.Stream.Offsets = nil
@@ -43,23 +43,23 @@ func write(s *tidemill.Spec, zeroDelay bool) []byte {
 			c.Gate.Margin, c.Gate.MaxExamples = 0, 0
 		}
 	}
-	if c.Engine == engine.For(c.Architecture.Kind) {
+	if c.Engine == engine.DefaultFor(c.Architecture.Kind) {
 		c.Engine = "" // omit the default engine
 	}
 	var b bytes.Buffer
 	v := reflect.ValueOf(c).Elem()
 	for i := range v.NumField() {
-		k := key(v.Type().Field(i))
+		k := yamlKey(v.Type().Field(i))
 		if k == "" || k == "features" || v.Field(i).IsZero() && k != "rules" {
 			if k == "features" {
-				features(&b, c)
+				writeFeatures(&b, c)
 			}
 			continue
 		}
 		if k == "label" && c.Choice != nil {
 			fmt.Fprintf(&b, "# %s\n", oneLine(c.Choice.Label))
 		}
-		value := flow(v.Field(i))
+		value := formatFlowStyle(v.Field(i))
 		if k == "label" && zeroDelay {
 			value = strings.TrimSuffix(value, "}") + ", delay: 0}"
 		}
@@ -68,9 +68,9 @@ func write(s *tidemill.Spec, zeroDelay bool) []byte {
 	return b.Bytes()
 }
 
-// features writes one line per feature. A comment before a column's first feature gives the reason for its inferred
+// writeFeatures writes one line per feature. A comment before a column's first feature gives the reason for its inferred
 // type.
-func features(b *bytes.Buffer, s *tidemill.Spec) {
+func writeFeatures(b *bytes.Buffer, s *tidemill.Spec) {
 	if s.Features == nil {
 		return
 	}
@@ -85,7 +85,7 @@ func features(b *bytes.Buffer, s *tidemill.Spec) {
 				fmt.Fprintf(b, "  # %s: %s\n", c.Columns[at].As, oneLine(c.Columns[at].Why))
 			}
 		}
-		fmt.Fprintf(b, "  - %s\n", flow(reflect.ValueOf(s.Features[i])))
+		fmt.Fprintf(b, "  - %s\n", formatFlowStyle(reflect.ValueOf(s.Features[i])))
 	}
 	if s.Choice == nil {
 		return
@@ -110,8 +110,8 @@ func oneLine(s string) string {
 	}, s)
 }
 
-// flow formats a value on one line, in YAML flow style.
-func flow(v reflect.Value) string {
+// formatFlowStyle formats a value on one line, in YAML flow style.
+func formatFlowStyle(v reflect.Value) string {
 	if v.Kind() == reflect.Pointer {
 		v = v.Elem()
 	}
@@ -142,38 +142,38 @@ func flow(v reflect.Value) string {
 	case tidemill.OptimizerChoice:
 		kind := x.Kind
 		x.Kind = ""
-		return fmt.Sprintf("{%s: %s}", kind, fields(reflect.ValueOf(x)))
+		return fmt.Sprintf("{%s: %s}", kind, formatFields(reflect.ValueOf(x)))
 	}
 	switch v.Kind() {
 	case reflect.Struct:
-		return fields(v)
+		return formatFields(v)
 	case reflect.Slice:
 		var items []string
 		for i := range v.Len() {
-			items = append(items, flow(v.Index(i)))
+			items = append(items, formatFlowStyle(v.Index(i)))
 		}
 		return "[" + strings.Join(items, ", ") + "]"
 	case reflect.Map:
 		var items []string
 		for _, k := range v.MapKeys() {
-			items = append(items, word(k.String())+": "+flow(v.MapIndex(k)))
+			items = append(items, formatString(k.String())+": "+formatFlowStyle(v.MapIndex(k)))
 		}
 		slices.Sort(items)
 		return "{" + strings.Join(items, ", ") + "}"
 	case reflect.String:
-		return word(v.String())
+		return formatString(v.String())
 	case reflect.Float64:
 		return strconv.FormatFloat(v.Float(), 'g', -1, 64)
 	}
 	return fmt.Sprint(v.Interface())
 }
 
-// fields formats the non-zero fields of a struct. A pointer to a zero value counts as set.
-func fields(v reflect.Value) string {
+// formatFields formats the non-zero fields of a struct. A pointer to a zero value counts as set.
+func formatFields(v reflect.Value) string {
 	var items []string
 	for i := range v.NumField() {
-		if k := key(v.Type().Field(i)); k != "" && !v.Field(i).IsZero() {
-			items = append(items, k+": "+flow(v.Field(i)))
+		if k := yamlKey(v.Type().Field(i)); k != "" && !v.Field(i).IsZero() {
+			items = append(items, k+": "+formatFlowStyle(v.Field(i)))
 		}
 	}
 	return "{" + strings.Join(items, ", ") + "}"
@@ -184,8 +184,8 @@ var (
 	yamlKeywords = []string{"yes", "no", "y", "n", "on", "off", "true", "false", "null", "nan", "inf"}
 )
 
-// word formats a string, and quotes it if YAML could read it as another type.
-func word(s string) string {
+// formatString formats a string, and quotes it if YAML could read it as another type.
+func formatString(s string) string {
 	if plainWord.MatchString(s) && !slices.Contains(yamlKeywords, strings.ToLower(s)) {
 		return s
 	}
@@ -215,11 +215,11 @@ func Pairs(s *tidemill.Spec) []Pair {
 	var out []Pair
 	v := reflect.ValueOf(withoutImplied(s)).Elem()
 	for i := range v.NumField() {
-		k := key(v.Type().Field(i))
+		k := yamlKey(v.Type().Field(i))
 		if k == "" || slices.Contains([]string{"model", "columns", "where", "features"}, k) {
 			continue
 		}
-		out = append(out, pairs([]string{k}, v.Field(i), k == "rules")...)
+		out = append(out, flattenKeyValues([]string{k}, v.Field(i), k == "rules")...)
 	}
 	return slices.DeleteFunc(out, func(p Pair) bool { return slices.Equal(p.Path, []string{"stream", "topic"}) })
 }
@@ -228,12 +228,12 @@ func Pairs(s *tidemill.Spec) []Pair {
 func FeaturePairs(f *tidemill.FeatureSpec) []Pair {
 	c := *f
 	c.Name, c.Column = "", ""
-	return pairs(nil, reflect.ValueOf(c), false)
+	return flattenKeyValues(nil, reflect.ValueOf(c), false)
 }
 
-// pairs flattens v, the value at path, into one Pair per key, descending into structs. A zero value yields no Pair
+// flattenKeyValues flattens v, the value at path, into one Pair per key, descending into structs. A zero value yields no Pair
 // unless the argument zero is true.
-func pairs(path []string, v reflect.Value, zero bool) []Pair {
+func flattenKeyValues(path []string, v reflect.Value, zero bool) []Pair {
 	if v.IsZero() && !zero {
 		return nil
 	}
@@ -245,7 +245,7 @@ func pairs(path []string, v reflect.Value, zero bool) []Pair {
 		return []Pair{{Path: path, Value: seriesOff, Text: true}}
 	}
 	if v.Kind() != reflect.Struct || slices.Contains(whole, v.Type()) {
-		p := Pair{Path: path, Value: flow(v)}
+		p := Pair{Path: path, Value: formatFlowStyle(v)}
 		switch {
 		case v.Kind() == reflect.String:
 			p.Text, p.Value = true, v.String()
@@ -256,8 +256,8 @@ func pairs(path []string, v reflect.Value, zero bool) []Pair {
 	}
 	var out []Pair
 	for i := range v.NumField() {
-		if k := key(v.Type().Field(i)); k != "" {
-			out = append(out, pairs(append(slices.Clone(path), k), v.Field(i), false)...)
+		if k := yamlKey(v.Type().Field(i)); k != "" {
+			out = append(out, flattenKeyValues(append(slices.Clone(path), k), v.Field(i), false)...)
 		}
 	}
 	return out

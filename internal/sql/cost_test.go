@@ -150,16 +150,16 @@ func submit(yaml []byte, rows arrow.RecordBatch, pipe bool) error {
 		if err := doc.Check(rows.Schema()); err != nil {
 			return err
 		}
-		if _, err := feature.Compile(doc.Spec, windowed.Extend(doc.Spec, rows.Schema())); err != nil {
+		if _, err := feature.Compile(doc.Spec, windowed.ExtendSchema(doc.Spec, rows.Schema())); err != nil {
 			return err
 		}
 	}
-	if _, err := windowed.Compile(doc.Spec, rows.Schema(), doc.Place); err != nil {
+	if _, err := windowed.Compile(doc.Spec, rows.Schema(), doc.PositionOf); err != nil {
 		return err
 	}
 	columns, err := doc.Columns(rows.Schema())
 	if err == nil {
-		_, err = columns.NewMaker().View(rows)
+		_, err = columns.NewMaker().WithComputedColumns(rows)
 	}
 	return err
 }
@@ -167,18 +167,18 @@ func submit(yaml []byte, rows arrow.RecordBatch, pipe bool) error {
 // readAny processes text as a statement, a job file or an expression, depending on how it begins.
 func readAny(text string, rows arrow.RecordBatch) error {
 	switch data := []byte(text); {
-	case sql.Fills(data):
+	case sql.IsInsert(data):
 		p, err := sql.TranslatePipe(data, "job")
 		if err != nil {
 			return err
 		}
-		return p.Located(submit(p.YAML, rows, true))
-	case sql.Begins(data):
+		return p.RemapError(submit(p.YAML, rows, true))
+	case sql.LooksLikeStatement(data):
 		t, err := sql.Translate(data, "job")
 		if err != nil {
 			return err
 		}
-		return t.Located(submit(t.YAML, rows, false))
+		return t.RemapError(submit(t.YAML, rows, false))
 	case isJobFile(text):
 		return submit(data, rows, false)
 	}
@@ -221,7 +221,7 @@ func bounded(t *testing.T, text string, rows arrow.RecordBatch) (err error) {
 
 // Texts at the limits of their size are accepted or refused at a cost that is linear in their length.
 func TestCostIsLinear(t *testing.T) {
-	testrun.Slow(t, "it parses dozens of texts of the largest size")
+	testrun.SkipUnlessSlow(t, "it parses dozens of texts of the largest size")
 	rows := wideRows(2)
 	for _, c := range costly {
 		t.Run(c.name, func(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 var joins = map[string]bool{"JOIN": true, "LEFT": true, "RIGHT": true, "INNER": true, "OUTER": true, "FULL": true, "CROSS": true, "NATURAL": true, "SEMI": true, "ANTI": true, "ASOF": true, "LATERAL": true}
 
 // from parses the FROM clause.
-func (r *reader) from(s *statement) {
+func (r *parser) from(s *statement) {
 	const form = "write FROM payments"
 	t := r.Peek()
 	if !r.Is("FROM") {
@@ -63,8 +63,8 @@ var unsupportedClauses = map[string]string{
 	"EMIT": "leave it out: each row gives its values at once", "SETTINGS": "write WITH (…) before AS", "FORMAT": "leave it out", "PREWHERE": "write WHERE",
 }
 
-// clauses reports a syntax error if the next token begins an unsupported, misplaced or misspelled clause.
-func (r *reader) clauses() {
+// rejectUnknownClause reports a syntax error if the next token begins an unsupported, misplaced or misspelled clause.
+func (r *parser) rejectUnknownClause() {
 	t := r.Peek()
 	if t.Kind != expr.Word {
 		return

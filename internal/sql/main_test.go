@@ -7,6 +7,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	m.Run()
 }

@@ -11,7 +11,7 @@ import (
 const maxPath = 16
 
 // options parses the parenthesized list of "key = value" options that follows WITH.
-func (r *reader) options(s *statement) {
+func (r *parser) options(s *statement) {
 	const form = "write WITH (architecture.kind = 'deepfm', gate.margin = 0.01)"
 	r.Expect("(", form)
 	for {
@@ -36,7 +36,7 @@ func (r *reader) options(s *statement) {
 			r.Fail(r.Peek().At, "write =", "%s cannot separate a key from its value", r.Peek())
 		}
 		r.Expect("=", form)
-		r.value(&o)
+		r.optionValue(&o)
 		o.to = r.Peek().At
 		s.options = append(s.options, o)
 		if r.Accept(")") {
@@ -52,8 +52,8 @@ func (r *reader) options(s *statement) {
 	}
 }
 
-// value parses the value of an option. A string that begins with { or [ is passed on as a YAML mapping or list.
-func (r *reader) value(o *option) {
+// optionValue parses the value of an option. A string that begins with { or [ is passed on as a YAML mapping or list.
+func (r *parser) optionValue(o *option) {
 	t := r.Next()
 	o.from = t.At
 	up := strings.ToUpper(t.Text)

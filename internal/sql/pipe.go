@@ -25,7 +25,7 @@ type Pipe struct {
 	Key        string        // column by which the output is partitioned; "" keeps rows of one input partition together
 	Partitions int           // number of partitions of the output topic; 0 if not specified
 	Silence    time.Duration // a longer gap between labels counts as an outage of the label topic, which holds rows back; 0 if not specified
-	Items      []Item
+	Items      []PipeSelectItem
 	// Qualify is a condition on the columns of the SELECT list and of the input; "" if there is none.
 	Qualify string
 
@@ -35,21 +35,21 @@ type Pipe struct {
 	at map[string]int
 }
 
-// Item is an element of a pipe's SELECT list. If Column, Model and Later are all unset, it is one of the job's computed
+// PipeSelectItem is an element of a pipe's SELECT list. If Column, Model and Later are all unset, it is one of the job's computed
 // columns.
-type Item struct {
+type PipeSelectItem struct {
 	Name     string
-	Column   string  // column of the input topic; "*" for all columns
-	Model    string  // name of the model, for a PREDICT item
-	Quantile float64 // level of the quantile that a PREDICT item asks for; 0 for the prediction
-	Later    *Later  // the label subquery, for a delayed label
+	Column   string        // column of the input topic; "*" for all columns
+	Model    string        // name of the model, for a PREDICT item
+	Quantile float64       // level of the quantile that a PREDICT item asks for; 0 for the prediction
+	Later    *DelayedLabel // the label subquery, for a delayed label
 	at       int
 }
 
-// Selected returns the input columns that the select list and the options name. all is true if the pipe may read others
+// SelectedColumns returns the input columns that the select list and the options name. all is true if the pipe may read others
 // too, for a star, a model or a label.
-func (p *Pipe) Selected() (columns []string, all bool) {
-	columns = append([]string{p.Dedup, p.Key}, expr.Names(p.Qualify)...)
+func (p *Pipe) SelectedColumns() (columns []string, all bool) {
+	columns = append([]string{p.Dedup, p.Key}, expr.ReferencedColumns(p.Qualify)...)
 	for _, item := range p.Items {
 		columns = append(columns, item.Column)
 		all = all || item.Column == "*" || item.Model != "" || item.Later != nil
@@ -57,7 +57,7 @@ func (p *Pipe) Selected() (columns []string, all bool) {
 	return columns, all
 }
 
-// Names of the parts of a pipe's statement at which Pipe.Wrong can position an error.
+// Names of the parts of a pipe's statement at which Pipe.ErrorAt can position an error.
 const (
 	AtName       = "name"
 	AtInto       = "into"
@@ -70,8 +70,8 @@ const (
 	AtDedupWithin = "dedup.within"
 )
 
-// Fills reports whether a text begins with INSERT, and so is a statement that fills a topic.
-func Fills(data []byte) bool { return filling.Match(data) }
+// IsInsert reports whether a text begins with INSERT, and so is a statement that fills a topic.
+func IsInsert(data []byte) bool { return filling.Match(data) }
 
 var filling = regexp.MustCompile(`(?i)^(\s|--[^\n]*\n|/\*(?s:.*?)\*/)*insert\s`)
 
@@ -83,36 +83,36 @@ func TranslatePipe(data []byte, file string) (p *Pipe, err error) {
 	text := strings.ReplaceAll(string(data), "\r\n", "\n")
 	defer func() {
 		if e := (*expr.Error)(nil); errors.As(err, &e) {
-			p, err = nil, &tidemill.InputError{Place: placeOf(file, text, e.At), What: e.What, Remedy: e.Remedy}
+			p, err = nil, &tidemill.InputError{Place: positionAt(file, text, e.At), What: e.What, Remedy: e.Remedy}
 		}
 	}()
-	defer expr.Catch(&err)
-	r := &reader{Parser: expr.NewParser(text), text: text}
+	defer expr.RecoverError(&err)
+	r := &parser{Parser: expr.NewParser(text), text: text}
 	s := r.statement()
 	if !s.into {
 		r.Fail(0, intoForm, "the statement fills no topic")
 	}
 	p = &Pipe{Translation: &Translation{file: file, text: text}, Name: s.model.text, Into: s.model.text, at: map[string]int{AtName: s.model.at, AtInto: s.model.at}}
-	p.write(r, r.pipe(s, p))
+	p.write(r, r.buildPipeTree(s, p))
 	return p, nil
 }
 
-// pipe returns the YAML tree for the pipe's input and computed columns, and records its options and items in p.
-func (r *reader) pipe(s *statement, p *Pipe) *node {
-	root := &node{}
-	reads := r.own(s, p)
+// buildPipeTree returns the YAML tree for the pipe's input and computed columns, and records its options and items in p.
+func (r *parser) buildPipeTree(s *statement, p *Pipe) *yamlNode {
+	root := &yamlNode{}
+	reads := r.storePipeOptions(s, p)
 	root.add("model", spec.Quote(p.Name), p.at[AtName])
 	root.add("stream", "", s.topic.at).add("topic", spec.Quote(s.topic.text), s.topic.at)
 	root.add("label", "", s.model.at).add("column", spec.Quote(noLabel), s.model.at)
-	columns := &node{key: "columns", origin: origin{at: s.items[0].at}}
+	columns := &yamlNode{key: "columns", origin: lineOrigin{at: s.items[0].at}}
 	for i := range s.items {
 		it := &s.items[i]
-		item := Item{Name: it.name.text, at: it.at}
+		item := PipeSelectItem{Name: it.name.text, at: it.at}
 		switch {
 		case it.all:
 			item.Name, item.Column = "*", "*"
 		case it.late != nil:
-			if slices.ContainsFunc(p.Items, func(o Item) bool { return o.Later != nil }) {
+			if slices.ContainsFunc(p.Items, func(o PipeSelectItem) bool { return o.Later != nil }) {
 				r.Fail(it.at, "make a topic with the first one, and add the second to that", "only one label can come from another topic")
 			}
 			item.Later = it.late
@@ -121,7 +121,7 @@ func (r *reader) pipe(s *statement, p *Pipe) *node {
 		case it.node != nil && it.node.Op == expr.OpColumn:
 			item.Column = it.node.Name
 		default:
-			r.column(s, it, columns, &node{}, &node{})
+			r.addSelectItem(s, it, columns, &yamlNode{}, &yamlNode{})
 		}
 		p.Items = append(p.Items, item)
 	}
@@ -131,14 +131,14 @@ func (r *reader) pipe(s *statement, p *Pipe) *node {
 			break
 		}
 	}
-	if l := r.late(s); l != nil && root.find("time") == nil {
+	if l := r.delayedLabelItem(s); l != nil && root.find("time") == nil {
 		root.add("time", "", l.at).add("column", spec.Quote(l.late.RowTime), l.at)
 	}
 	if len(columns.parts) > 0 {
 		root.parts = append(root.parts, columns)
 	}
 	if s.where != nil {
-		r.expression(root, "where", s.where)
+		r.addExpression(root, "where", s.where)
 	}
 	if s.qualify != nil {
 		p.Qualify, p.at[AtQualify] = s.qualify.node.String(), s.qualify.from
@@ -147,7 +147,7 @@ func (r *reader) pipe(s *statement, p *Pipe) *node {
 		if t := root.find("time"); t != nil && strings.Join(reads[i].path, ".") == "time.column" && t.find("column") != nil && strings.Trim(t.find("column").value, `"`) == strings.Trim(reads[i].value, `"`) {
 			continue // the option repeats the column that OVER or the label join has named
 		}
-		r.option(root, &reads[i])
+		r.addOption(root, &reads[i])
 	}
 	return root
 }
@@ -156,9 +156,9 @@ func (r *reader) pipe(s *statement, p *Pipe) *node {
 // is a prefix.
 var pipeOptions = []string{"stream.", "time.column", "time.max_out_of_order", "time.zone", "rules", "columns.", "train.until_end", "train.max_rows"}
 
-// own stores in p the options of the pipe itself, such as its output's key. It returns the remaining options, which
+// storePipeOptions stores in p the options of the pipe itself, such as its output's key. It returns the remaining options, which
 // are keys of a job file.
-func (r *reader) own(s *statement, p *Pipe) (reads []option) {
+func (r *parser) storePipeOptions(s *statement, p *Pipe) (reads []option) {
 	for _, o := range s.options {
 		full := strings.Join(o.path, ".")
 		if _, twice := p.at[full]; twice && p.at[full] != s.model.at {
@@ -166,9 +166,9 @@ func (r *reader) own(s *statement, p *Pipe) (reads []option) {
 		}
 		switch full {
 		case AtName:
-			p.Name, p.at[full] = r.word(&o, "write name = 'large-payments'"), o.from
+			p.Name, p.at[full] = r.optionText(&o, "write name = 'large-payments'"), o.from
 		case AtKey:
-			p.Key, p.at[full] = r.word(&o, "write key = 'merchant'"), o.from
+			p.Key, p.at[full] = r.optionText(&o, "write key = 'merchant'"), o.from
 		case AtPartitions:
 			n, err := strconv.Atoi(o.value)
 			if err != nil || n < 1 {
@@ -176,11 +176,11 @@ func (r *reader) own(s *statement, p *Pipe) (reads []option) {
 			}
 			p.Partitions, p.at[full] = n, o.from
 		case AtSilence:
-			p.Silence, p.at[full] = r.duration(&o, "write labels.silence = '3d'"), o.from
+			p.Silence, p.at[full] = r.optionDuration(&o, "write labels.silence = '3d'"), o.from
 		case AtDedup:
-			p.Dedup, p.at[full] = r.word(&o, "write dedup.column = 'id'"), o.from
+			p.Dedup, p.at[full] = r.optionText(&o, "write dedup.column = 'id'"), o.from
 		case AtDedupWithin:
-			p.DedupWithin, p.at[full] = r.duration(&o, "write dedup.within = '1h'"), o.from
+			p.DedupWithin, p.at[full] = r.optionDuration(&o, "write dedup.within = '1h'"), o.from
 		case "stream.topic":
 			r.Fail(o.at, "FROM names the topic", "%s is not allowed in WITH", full)
 		case "stream.from_event_time":
@@ -205,8 +205,8 @@ func (r *reader) own(s *statement, p *Pipe) (reads []option) {
 	return reads
 }
 
-// duration returns the positive duration of an option.
-func (r *reader) duration(o *option, remedy string) time.Duration {
+// optionDuration returns the positive duration of an option.
+func (r *parser) optionDuration(o *option, remedy string) time.Duration {
 	text := ""
 	_ = json.Unmarshal([]byte(o.value), &text)
 	d, err := spec.Duration(text)
@@ -216,25 +216,29 @@ func (r *reader) duration(o *option, remedy string) time.Duration {
 	return d
 }
 
-// word returns the text of an option.
-func (r *reader) word(o *option, remedy string) (s string) {
+// optionText returns the text of an option.
+func (r *parser) optionText(o *option, remedy string) (s string) {
 	if !strings.HasPrefix(o.value, `"`) || json.Unmarshal([]byte(o.value), &s) != nil || s == "" {
 		r.Fail(o.from, remedy, "%s takes one name", strings.Join(o.path, "."))
 	}
 	return s
 }
 
-// Wrong returns an error positioned at the given part of the pipe, such as AtKey.
-func (p *Pipe) Wrong(part, what, remedy string) error { return p.wrong(p.at[part], what, remedy) }
+// ErrorAt returns an error positioned at the given part of the pipe, such as AtKey.
+func (p *Pipe) ErrorAt(part, what, remedy string) error {
+	return p.errorAtOffset(p.at[part], what, remedy)
+}
 
 // WrongLater returns an error positioned at the delayed label l.
-func (p *Pipe) WrongLater(l *Later, what, remedy string) error { return p.wrong(l.at, what, remedy) }
+func (p *Pipe) WrongLater(l *DelayedLabel, what, remedy string) error {
+	return p.errorAtOffset(l.at, what, remedy)
+}
 
 // WrongItem returns an error positioned at Items[i].
 func (p *Pipe) WrongItem(i int, what, remedy string) error {
-	return p.wrong(p.Items[i].at, what, remedy)
+	return p.errorAtOffset(p.Items[i].at, what, remedy)
 }
 
-func (p *Pipe) wrong(at int, what, remedy string) error {
-	return &tidemill.InputError{Place: placeOf(p.file, p.text, at), What: what, Remedy: remedy}
+func (p *Pipe) errorAtOffset(at int, what, remedy string) error {
+	return &tidemill.InputError{Place: positionAt(p.file, p.text, at), What: what, Remedy: remedy}
 }

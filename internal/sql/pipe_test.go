@@ -19,7 +19,7 @@ func readPipe(text string) (*sql.Pipe, error) {
 		return nil, err
 	}
 	_, err = spec.Parse(p.YAML, "pipe.sql")
-	return p, p.Located(err)
+	return p, p.RemapError(err)
 }
 
 func TestPipe(t *testing.T) {
@@ -34,11 +34,11 @@ WINDOW h AS (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECE
 	if p.Name != "deal" || p.Into != "by-merchant" || p.Key != "merchant" || p.Partitions != 4 {
 		t.Errorf("%+v", p)
 	}
-	var items []sql.Item
+	var items []sql.PipeSelectItem
 	for _, it := range p.Items {
-		items = append(items, sql.Item{Name: it.Name, Column: it.Column, Model: it.Model})
+		items = append(items, sql.PipeSelectItem{Name: it.Name, Column: it.Column, Model: it.Model})
 	}
-	want := []sql.Item{{Name: "*", Column: "*"}, {Name: "amount"}, {Name: "shop", Column: "merchant"}, {Name: "card_1h"}, {Name: "risk", Model: "fraud"}}
+	want := []sql.PipeSelectItem{{Name: "*", Column: "*"}, {Name: "amount"}, {Name: "shop", Column: "merchant"}, {Name: "card_1h"}, {Name: "risk", Model: "fraud"}}
 	if !reflect.DeepEqual(items, want) {
 		t.Errorf("%+v", items)
 	}
@@ -60,7 +60,7 @@ WINDOW h AS (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECE
 	if q, err := readPipe("insert into large select * from payments where amount > 100"); err != nil || q.Name != "large" {
 		t.Errorf("%+v, %v", q, err)
 	}
-	if !sql.Fills([]byte("/* a pipe */ INSERT INTO a SELECT *")) || sql.Fills([]byte("CREATE MODEL insert AS SELECT")) {
+	if !sql.IsInsert([]byte("/* a pipe */ INSERT INTO a SELECT *")) || sql.IsInsert([]byte("CREATE MODEL insert AS SELECT")) {
 		t.Error("what a statement does is seen by its first word")
 	}
 }
@@ -90,7 +90,7 @@ FROM payments AS p`
 		t.Error(err)
 	}
 	for in, want := range map[string]string{"2:33": "3:25", "3:17": "4:17", "4:6": "5:6", "1:60": "1:74", "1:3": "1:1"} {
-		if got := rows.Text("fraud.sql:" + in + ": no"); got != "fraud.sql:"+want+": no" {
+		if got := rows.RemapMessage("fraud.sql:" + in + ": no"); got != "fraud.sql:"+want+": no" {
 			t.Errorf("%s is %s, want %s", in, got, want)
 		}
 	}

@@ -10,19 +10,19 @@ import (
 	"github.com/tidemill/tidemill/internal/expr"
 )
 
-// part parses an expression and records its byte range.
-func (r *reader) part() part {
+// parseExpression parses an expression and records its byte range.
+func (r *parser) parseExpression() locatedExpr {
 	from := r.Peek().At
 	n := r.Expr()
-	r.Foreign()
-	return part{n, from, r.Peek().At}
+	r.RejectDialectOperator()
+	return locatedExpr{n, from, r.Peek().At}
 }
 
 // item reads an element of the SELECT list.
-func (r *reader) item(s *statement) {
+func (r *parser) item(s *statement) {
 	t := r.Peek()
-	var it item
-	switch remedy, over := expr.Aggregate(t.Text); {
+	var it selectItem
+	switch remedy, over := expr.IsAggregate(t.Text); {
 	case r.Is("*") && s.into:
 		r.Next()
 		it.all = true
@@ -33,16 +33,16 @@ func (r *reader) item(s *statement) {
 	case r.Is("PREDICT", "("):
 		r.Fail(t.At, "leave it out; a topic is scored by INSERT INTO scored SELECT *, PREDICT(fraud) AS risk FROM payments", "a model does not learn from predictions")
 	case r.atLater():
-		it.late = r.later()
+		it.late = r.parseDelayedLabel()
 		it.to = r.Peek().At
 	case r.Is("EXTRACT", "(", "EPOCH", "FROM") && strings.EqualFold(r.PeekAt(6).Text, "LAG") && r.PeekAt(5).Text == "-":
-		it = r.since(s)
+		it = r.timeSincePrevious(s)
 	case t.Kind == expr.Word && over && r.PeekAt(1).Text == "(" && remedy != "":
 		r.Fail(t.At, remedy, "there is no %s", strings.ToUpper(t.Text))
 	case t.Kind == expr.Word && over && r.PeekAt(1).Text == "(":
 		it = r.aggregate(s)
 	default:
-		it.part = r.part()
+		it.locatedExpr = r.parseExpression()
 		if r.Is("OVER") {
 			r.Fail(r.Peek().At, "use COUNT, SUM or AVG", "%s is not computed over a window", strings.TrimSpace(r.text[t.At:it.to]))
 		}
@@ -52,13 +52,13 @@ func (r *reader) item(s *statement) {
 		if r.Is("AS") || r.Is("EXCLUDE") || r.Is("REPLACE") {
 			r.Fail(r.Peek().At, "name the columns; a computed column replaces the topic's column of the same name", "there is no * %s", strings.ToUpper(r.Peek().Text))
 		}
-		if slices.ContainsFunc(s.items, func(o item) bool { return o.all }) {
+		if slices.ContainsFunc(s.items, func(o selectItem) bool { return o.all }) {
 			r.Fail(t.At, "keep one of them", "* is listed twice")
 		}
 		s.items = append(s.items, it)
 		return
 	}
-	it.name = r.as(&it, t)
+	it.name = r.aliasClause(&it, t)
 	if s.names[it.name.text] {
 		r.Fail(it.name.at, "give one of them another name", "column %s is already defined", expr.Quote(it.name.text))
 	}
@@ -68,7 +68,7 @@ func (r *reader) item(s *statement) {
 
 // predict parses a call such as PREDICT(fraud) or PREDICT(sales, 0.9). It returns the model's name, and the level of
 // the quantile or 0.
-func (r *reader) predict() (name, float64) {
+func (r *parser) predict() (identifier, float64) {
 	r.Next()
 	r.Next()
 	if r.Is("MODEL") && r.PeekAt(1).Text != ")" { // other dialects write PREDICT(MODEL fraud, …)
@@ -91,23 +91,23 @@ func (r *reader) predict() (name, float64) {
 	return n, level
 }
 
-// as parses the AS clause that names an item of the SELECT list. A plain column needs no AS and keeps its own name.
-func (r *reader) as(it *item, first expr.Token) name {
+// aliasClause parses the AS clause that names an item of the SELECT list. A plain column needs no AS and keeps its own name.
+func (r *parser) aliasClause(it *selectItem, first expr.Token) identifier {
 	if r.Accept("AS") {
 		return r.name("the column", "write LN(1 + amount) AS amount")
 	}
 	t := r.Peek()
-	if (t.Kind == expr.Word || t.Kind == expr.Name) && !clause(t.Text) {
+	if (t.Kind == expr.Word || t.Kind == expr.Name) && !isClauseKeyword(t.Text) {
 		r.Fail(t.At, "write AS "+expr.Quote(t.Text), "AS is missing before the name %s", t)
 	}
 	if it.node == nil || it.node.Op != expr.OpColumn {
-		r.Fail(first.At, "add AS and a name", "the column %s has no name", short(r.text[first.At:t.At]))
+		r.Fail(first.At, "add AS and a name", "the column %s has no name", shortenForMessage(r.text[first.At:t.At]))
 	}
-	return name{it.node.Name, first.At}
+	return identifier{it.node.Name, first.At}
 }
 
-// short collapses white space and shortens a text for a message.
-func short(s string) string {
+// shortenForMessage collapses white space and shortens a text for a message.
+func shortenForMessage(s string) string {
 	s = strings.Join(strings.Fields(s), " ")
 	if runes := []rune(s); len(runes) > 40 {
 		return string(runes[:40]) + "…"
@@ -116,9 +116,9 @@ func short(s string) string {
 }
 
 // aggregate parses a windowed aggregate, such as COUNT(*) OVER h.
-func (r *reader) aggregate(s *statement) item {
+func (r *parser) aggregate(s *statement) selectItem {
 	fn := r.Next()
-	it := item{fn: strings.ToUpper(fn.Text)}
+	it := selectItem{fn: strings.ToUpper(fn.Text)}
 	r.Next()
 	if it.fn == "COUNT" && r.Accept("DISTINCT") {
 		it.fn = "APPROX_COUNT_DISTINCT"
@@ -135,13 +135,13 @@ func (r *reader) aggregate(s *statement) item {
 		}
 		r.Fail(r.Peek().At, "write "+example, "%s has no argument", it.fn)
 	case r.Is("*"):
-		it.of = name{"*", r.Next().At}
+		it.of = identifier{"*", r.Next().At}
 	default:
-		p := r.part()
+		p := r.parseExpression()
 		if p.node.Op == expr.OpColumn {
-			it.of = name{p.node.Name, p.from}
+			it.of = identifier{p.node.Name, p.from}
 		} else {
-			it.of, it.arg = name{strings.TrimSpace(r.text[p.from:p.to]), p.from}, p
+			it.of, it.arg = identifier{strings.TrimSpace(r.text[p.from:p.to]), p.from}, p
 		}
 	}
 	if valued := measures[it.fn] == tidemill.MeasureFirst || measures[it.fn] == tidemill.MeasureLast || it.fn == "LAG"; valued {
@@ -155,7 +155,7 @@ func (r *reader) aggregate(s *statement) item {
 		r.Accept("RESPECT", "NULLS")
 	}
 	if measures[it.fn] == tidemill.MeasureRecent {
-		r.history(&it)
+		r.historyArguments(&it)
 	}
 	r.Expect(")", "write COUNT(*) OVER h, or SUM(amount) OVER h")
 	if r.Is("FILTER") {
@@ -171,10 +171,10 @@ func (r *reader) aggregate(s *statement) item {
 // historyForm is the advice in the error for a malformed MAX_BY call, which lists a key's last n values.
 const historyForm = "write MAX_BY(item, ts, 20) OVER h for the last 20 items"
 
-// history parses the second and third arguments of MAX_BY(value, time, n), which lists a key's last n values.
-func (r *reader) history(it *item) {
+// historyArguments parses the second and third arguments of MAX_BY(value, time, n), which lists a key's last n values.
+func (r *parser) historyArguments(it *selectItem) {
 	r.Expect(",", historyForm)
-	p := r.part()
+	p := r.parseExpression()
 	if p.node.Op != expr.OpColumn {
 		r.Fail(p.from, historyForm, "a history is ordered by the column with the event's time")
 	}
@@ -185,7 +185,7 @@ func (r *reader) history(it *item) {
 	if n.Kind != expr.Number || strings.Trim(n.Text, "0123456789") != "" {
 		r.Fail(n.At, historyForm, "%s is not a valid number of values", n)
 	}
-	it.newest, it.n = name{p.node.Name, p.from}, name{cmp.Or(strings.TrimLeft(n.Text, "0"), "0"), n.At}
+	it.newest, it.n = identifier{p.node.Name, p.from}, identifier{cmp.Or(strings.TrimLeft(n.Text, "0"), "0"), n.At}
 	if r.Is(")") && strings.EqualFold(r.PeekAt(1).Text, "FILTER") {
 		r.Fail(r.PeekAt(1).At, "write MAX_BY(CASE WHEN clicked = 1 THEN item END, ts, 20)", "there is no FILTER")
 	}
@@ -195,7 +195,7 @@ func (r *reader) history(it *item) {
 // OVER h).
 const since = "SINCE"
 
-func (r *reader) since(s *statement) item {
+func (r *parser) timeSincePrevious(s *statement) selectItem {
 	const form = "write EXTRACT(EPOCH FROM ts - LAG(ts) OVER h) for the seconds since the row before"
 	fn := r.Peek()
 	r.Accept("EXTRACT", "(", "EPOCH", "FROM")
@@ -205,7 +205,7 @@ func (r *reader) since(s *statement) item {
 		r.Fail(before.At, form, "%s is subtracted from %s", before, clock)
 	}
 	r.Expect(")", form)
-	it := item{fn: since, of: name{"*", fn.At}}
+	it := selectItem{fn: since, of: identifier{"*", fn.At}}
 	r.over(s, fn, &it)
 	r.Expect(")", form)
 	return it

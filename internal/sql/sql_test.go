@@ -156,12 +156,12 @@ func TestLocated(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = spec.Parse(tr.YAML, "fraud.sql")
-	if got := tr.Located(err); got == nil || !strings.HasPrefix(got.Error(), "fraud.sql:3:18: train.linger must be a duration") || !errors.Is(got, tidemill.ErrInvalid) {
+	if got := tr.RemapError(err); got == nil || !strings.HasPrefix(got.Error(), "fraud.sql:3:18: train.linger must be a duration") || !errors.Is(got, tidemill.ErrInvalid) {
 		t.Errorf("%v", got)
 	}
 	for i, line := range strings.Split(string(tr.YAML), "\n") {
 		if strings.Contains(line, `column: "merchant"`) {
-			if got := tr.Text(fmt.Sprintf("fraud.sql:%d:%d: no", i+1, 20)); got != "fraud.sql:4:16: no" {
+			if got := tr.RemapMessage(fmt.Sprintf("fraud.sql:%d:%d: no", i+1, 20)); got != "fraud.sql:4:16: no" {
 				t.Error(got)
 			}
 		}
@@ -189,7 +189,7 @@ func TestGuide(t *testing.T) {
 	}
 	all := blocks.FindAllStringSubmatch(string(page), -1)
 	for _, b := range all {
-		if sql.Fills([]byte(b[1])) {
+		if sql.IsInsert([]byte(b[1])) {
 			if _, err := readPipe(b[1]); err != nil {
 				t.Errorf("%s\n%v", b[1], err)
 			}
@@ -215,7 +215,7 @@ func TestGuide(t *testing.T) {
 			name, _, _ := strings.Cut(text, "(")
 			if strings.Contains(text, "OVER l") {
 				end += " WINDOW l AS (PARTITION BY card ORDER BY ts)"
-			} else if _, over := expr.Aggregate(name); over {
+			} else if _, over := expr.IsAggregate(name); over {
 				end = " OVER (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW)" + end
 				if name == "MAX_BY" {
 					end = strings.Replace(end, "ROW)", "ROW EXCLUDE CURRENT ROW)", 1)
@@ -250,7 +250,7 @@ func FuzzTranslate(f *testing.F) {
 		if p, err := sql.TranslatePipe([]byte(text), "pipe.sql"); err != nil {
 			placed(err)
 		} else if _, err := spec.Parse(p.YAML, "pipe.sql"); err != nil {
-			_ = p.Located(err).Error()
+			_ = p.RemapError(err).Error()
 		}
 		tr, err := sql.Translate([]byte(text), "job.sql")
 		if err != nil {
@@ -259,7 +259,7 @@ func FuzzTranslate(f *testing.F) {
 		}
 		doc, err := spec.Parse(tr.YAML, "job.sql")
 		if err != nil {
-			_ = tr.Located(err).Error()
+			_ = tr.RemapError(err).Error()
 			return
 		}
 		if text, err := sql.Write(doc.Spec); err == nil {

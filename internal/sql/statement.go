@@ -11,19 +11,19 @@ import (
 // statement is a parsed statement. All positions are byte offsets in its text.
 type statement struct {
 	into    bool // whether the statement is an INSERT INTO; the field model then names the output topic
-	model   name
+	model   identifier
 	options []option
-	items   []item
+	items   []selectItem
 	names   map[string]bool // set of the items' names
-	topic   name
+	topic   identifier
 	source  [2]int // start and end offsets of the FROM clause
-	where   *part
-	qualify *part
+	where   *locatedExpr
+	qualify *locatedExpr
 	windows map[string]*window
 }
 
-// name is an identifier with its byte offset.
-type name struct {
+// identifier is an identifier with its byte offset.
+type identifier struct {
 	text string
 	at   int
 }
@@ -37,36 +37,36 @@ type option struct {
 	to    int    // byte offset of the token after the value
 }
 
-// part is an expression with its byte range in the statement.
-type part struct {
+// locatedExpr is an expression with its byte range in the statement.
+type locatedExpr struct {
 	node     *expr.Node
 	from, to int
 }
 
-// item is an element of the SELECT list.
-type item struct {
-	name        name
-	at          int     // byte offset of the item's start
-	part                // the item's expression; its node is nil for other items, such as aggregates
-	fn          string  // aggregate function, such as COUNT, SUM or AVG
-	of          name    // the aggregate's column, or *
-	arg         part    // the aggregate's argument, if it is an expression instead of a column
-	over        *window // the aggregate's window; nil if fn is empty
-	ignoreNulls bool    // whether the aggregate has IGNORE NULLS
-	n           name    // number of values in a history
-	newest      name    // the column that orders a history's values
-	all         bool    // whether the item is *
-	model       name    // name of the model, for a PREDICT item
-	quantile    float64 // level of the quantile that a PREDICT item asks for; 0 for the prediction
-	late        *Later  // the subquery, if the item is a label from another topic
+// selectItem is an element of the SELECT list.
+type selectItem struct {
+	name        identifier
+	at          int           // byte offset of the item's start
+	locatedExpr               // the item's expression; its node is nil for other items, such as aggregates
+	fn          string        // aggregate function, such as COUNT, SUM or AVG
+	of          identifier    // the aggregate's column, or *
+	arg         locatedExpr   // the aggregate's argument, if it is an expression instead of a column
+	over        *window       // the aggregate's window; nil if fn is empty
+	ignoreNulls bool          // whether the aggregate has IGNORE NULLS
+	n           identifier    // number of values in a history
+	newest      identifier    // the column that orders a history's values
+	all         bool          // whether the item is *
+	model       identifier    // name of the model, for a PREDICT item
+	quantile    float64       // level of the quantile that a PREDICT item asks for; 0 for the prediction
+	late        *DelayedLabel // the subquery, if the item is a label from another topic
 }
 
 // window is the window definition of an aggregate.
 type window struct {
 	open    int // for a window without a bound, its byte offset plus 1; otherwise 0
 	at      int
-	by      []name
-	order   name
+	by      []identifier
+	order   identifier
 	within  time.Duration
 	period  time.Duration // how long before the row the frame ends; 0 if it ends at the row
 	exclude int           // byte offset of EXCLUDE CURRENT ROW; 0 if the window includes the row
@@ -76,22 +76,22 @@ type window struct {
 // example is a complete window definition, for error messages.
 const example = "PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW"
 
-// reader parses statements.
-type reader struct {
+// parser parses statements.
+type parser struct {
 	*expr.Parser
 	text string
 	// named lists the items' references to named windows, which are resolved after the WINDOW clause is parsed.
-	named []reference
+	named []windowReference
 }
 
-type reference struct {
+type windowReference struct {
 	item int
-	name name
+	name identifier
 }
 
-func (r *reader) statement() *statement {
+func (r *parser) statement() *statement {
 	s := &statement{names: map[string]bool{}, windows: map[string]*window{}}
-	r.head(s)
+	r.statementHead(s)
 	if r.Accept("WITH") {
 		r.options(s)
 	}
@@ -108,14 +108,14 @@ func (r *reader) statement() *statement {
 	switch {
 	case s.into:
 		form = intoForm
-		r.rows()
+		r.rejectInsertKeywords()
 	case !r.Accept("AS"):
 		r.Fail(r.Peek().At, form, "AS is missing before %s", r.Peek())
 	}
 	if r.Is("(") {
 		r.Fail(r.Peek().At, "leave the brackets out", "the query cannot be in brackets")
 	}
-	from := r.tables()
+	from := r.lookAheadTableNames()
 	r.Expect("SELECT", form)
 	if r.Is("TOP") && r.PeekAt(1).Kind == expr.Number {
 		r.Fail(r.Peek().At, unsupportedClauses["LIMIT"], "there is no TOP")
@@ -137,28 +137,28 @@ func (r *reader) statement() *statement {
 	r.from(s)
 	s.source[1] = r.Peek().At
 	if r.Accept("WHERE") {
-		p := r.part()
+		p := r.parseExpression()
 		s.where = &p
 	}
 	r.qualify(s) // BigQuery has QUALIFY before WINDOW, and DuckDB after it
-	r.clauses()
+	r.rejectUnknownClause()
 	if r.Accept("WINDOW") {
-		r.windows(s)
+		r.namedWindows(s)
 	}
 	r.qualify(s)
-	r.clauses()
+	r.rejectUnknownClause()
 	if r.Accept(";") && r.Peek().Kind != expr.End {
 		r.Fail(r.Peek().At, "put one job in each file", "the file has a second statement")
 	}
 	if t := r.Peek(); t.Kind != expr.End {
 		r.Fail(t.At, "after FROM come WHERE and WINDOW", "%s is not expected here", t)
 	}
-	r.resolve(s)
+	r.resolveWindows(s)
 	return s
 }
 
 // qualify parses the QUALIFY clause of a pipe, if it comes next.
-func (r *reader) qualify(s *statement) {
+func (r *parser) qualify(s *statement) {
 	at := r.Peek().At
 	if !s.into || !r.Accept("QUALIFY") {
 		return
@@ -166,11 +166,11 @@ func (r *reader) qualify(s *statement) {
 	if s.qualify != nil {
 		r.Fail(at, "join the conditions with AND", "QUALIFY is given twice")
 	}
-	s.qualify = new(r.part())
+	s.qualify = new(r.parseExpression())
 }
 
-// head parses CREATE MODEL or INSERT INTO, and the name that follows.
-func (r *reader) head(s *statement) {
+// statementHead parses CREATE MODEL or INSERT INTO, and the name that follows.
+func (r *parser) statementHead(s *statement) {
 	const form = "write CREATE MODEL fraud AS SELECT …"
 	t := r.Next()
 	up := strings.ToUpper(t.Text)
@@ -180,7 +180,7 @@ func (r *reader) head(s *statement) {
 	case up == "SELECT" || up == "WITH" || up == "FROM":
 		r.Fail(t.At, "write CREATE MODEL fraud AS before it", "the query has no name")
 	case up == "INSERT":
-		r.insert(s)
+		r.insertTarget(s)
 		return
 	case up != "CREATE":
 		remedy := form
@@ -221,8 +221,8 @@ var commands = map[string]string{
 // intoForm is the remedy that shows a complete statement for filling a topic.
 const intoForm = "write INSERT INTO large SELECT * FROM payments WHERE amount > 100"
 
-// insert parses the keyword INTO and the topic name that follow INSERT.
-func (r *reader) insert(s *statement) {
+// insertTarget parses the keyword INTO and the topic name that follow INSERT.
+func (r *parser) insertTarget(s *statement) {
 	if r.Is("OVERWRITE") || r.Is("OR") || r.Is("IGNORE") {
 		r.Fail(r.Peek().At, "leave it out: rows are always appended to the topic", "there is no INSERT %s", strings.ToUpper(r.Peek().Text))
 	}
@@ -236,8 +236,8 @@ func (r *reader) insert(s *statement) {
 	}
 }
 
-// rows reports a syntax error for the keywords that other SQL dialects allow before the SELECT of an INSERT.
-func (r *reader) rows() {
+// rejectInsertKeywords reports a syntax error for the keywords that other SQL dialects allow before the SELECT of an INSERT.
+func (r *parser) rejectInsertKeywords() {
 	t := r.Peek()
 	switch {
 	case r.Is("VALUES"):
@@ -250,12 +250,12 @@ func (r *reader) rows() {
 }
 
 // name parses a name, which may be quoted. Names of models and topics may contain dots and dashes.
-func (r *reader) name(what, remedy string) name {
+func (r *parser) name(what, remedy string) identifier {
 	t := r.Next()
 	if t.Kind == expr.Text {
 		r.Fail(t.At, "write "+expr.Quote(t.Text), "a name must be unquoted or in double quotes")
 	}
-	if t.Kind != expr.Word && t.Kind != expr.Name || t.Kind == expr.Word && clause(t.Text) {
+	if t.Kind != expr.Word && t.Kind != expr.Name || t.Kind == expr.Word && isClauseKeyword(t.Text) {
 		r.Fail(t.At, remedy, "the name of %s is missing before %s", what, t)
 	}
 	at, parts := t.At, []string{t.Text}
@@ -266,17 +266,17 @@ func (r *reader) name(what, remedy string) name {
 		}
 		parts = append(parts, sep.Text, t.Text)
 	}
-	return name{strings.Join(parts, ""), at}
+	return identifier{strings.Join(parts, ""), at}
 }
 
-// clause reports whether a word begins a clause of the statement.
-func clause(word string) bool {
+// isClauseKeyword reports whether a word begins a clause of the statement.
+func isClauseKeyword(word string) bool {
 	return slices.Contains([]string{"AS", "WITH", "SELECT", "FROM", "WHERE", "WINDOW", "OVER", "ORDER", "RANGE", "PARTITION"}, strings.ToUpper(word))
 }
 
-// tables looks ahead to the FROM clause for the names that may qualify columns, because the SELECT list is parsed
+// lookAheadTableNames looks ahead to the FROM clause for the names that may qualify columns, because the SELECT list is parsed
 // first.
-func (r *reader) tables() []string {
+func (r *parser) lookAheadTableNames() []string {
 	open := 0 // depth of parentheses; FROM also occurs in EXTRACT(HOUR FROM ts)
 	for i := 0; ; i++ {
 		t := r.PeekAt(i)
@@ -297,15 +297,15 @@ func (r *reader) tables() []string {
 			i++
 		}
 		alias, next := r.PeekAt(i+2), r.PeekAt(i+3)
-		if alias.Kind == expr.Word && (as || !follows(alias) && (next.Kind != expr.Word || follows(next)) && next.Kind != expr.Number) {
+		if alias.Kind == expr.Word && (as || !canFollowTopicName(alias) && (next.Kind != expr.Word || canFollowTopicName(next)) && next.Kind != expr.Number) {
 			names = append(names, alias.Text)
 		}
 		return names
 	}
 }
 
-// follows reports whether a token is a keyword that can follow a topic's name, in this or another SQL dialect.
-func follows(t expr.Token) bool {
+// canFollowTopicName reports whether a token is a keyword that can follow a topic's name, in this or another SQL dialect.
+func canFollowTopicName(t expr.Token) bool {
 	up := strings.ToUpper(t.Text)
-	return t.Kind == expr.Word && (clause(up) || joins[up] || unsupportedClauses[up] != "")
+	return t.Kind == expr.Word && (isClauseKeyword(up) || joins[up] || unsupportedClauses[up] != "")
 }

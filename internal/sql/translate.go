@@ -24,11 +24,11 @@ func Is(file string, data []byte) bool {
 	if strings.HasSuffix(strings.ToLower(file), ".sql") {
 		return true
 	}
-	return Begins(data) && !strings.HasSuffix(file, ".yaml") && !strings.HasSuffix(file, ".yml")
+	return LooksLikeStatement(data) && !strings.HasSuffix(file, ".yaml") && !strings.HasSuffix(file, ".yml")
 }
 
-// Begins reports whether a text begins like a statement, and not like YAML.
-func Begins(data []byte) bool { return first.Match(data) }
+// LooksLikeStatement reports whether a text begins like a statement, and not like YAML.
+func LooksLikeStatement(data []byte) bool { return first.Match(data) }
 
 var first = regexp.MustCompile(`(?i)^(\s|--[^\n]*\n|/\*(?s:.*?)\*/)*(create|select|insert)\s`)
 
@@ -37,18 +37,18 @@ type Translation struct {
 	YAML  []byte
 	file  string
 	text  string
-	lines []line // origin and offset of each line of the YAML
+	lines []yamlLine // origin and offset of each line of the YAML
 	rows  *Rows
 }
 
-// line is a line of the YAML.
-type line struct {
-	origin
+// yamlLine is a line of the YAML.
+type yamlLine struct {
+	lineOrigin
 	begin int // byte offset in the YAML
 }
 
-// origin records which part of the statement a line of YAML comes from.
-type origin struct {
+// lineOrigin records which part of the statement a line of YAML comes from.
+type lineOrigin struct {
 	at int // byte offset in the statement
 	// column is the YAML column at which text copied from the statement begins, or 0 if nothing was copied. The field
 	// copied is that text's byte offset in the statement.
@@ -57,54 +57,54 @@ type origin struct {
 }
 
 // Translate parses one statement and generates its YAML. The error is a *tidemill.InputError with a position; file is
-// used only in positions. The columns are checked later, when the YAML is parsed. Use Located to map those errors back
+// used only in positions. The columns are checked later, when the YAML is parsed. Use RemapError to map those errors back
 // to the statement.
 func Translate(data []byte, file string) (t *Translation, err error) {
 	text := strings.ReplaceAll(string(data), "\r\n", "\n")
 	defer func() {
 		if e := (*expr.Error)(nil); errors.As(err, &e) {
-			t, err = nil, &tidemill.InputError{Place: placeOf(file, text, e.At), What: e.What, Remedy: e.Remedy}
+			t, err = nil, &tidemill.InputError{Place: positionAt(file, text, e.At), What: e.What, Remedy: e.Remedy}
 		}
 	}()
-	defer expr.Catch(&err)
-	r := &reader{Parser: expr.NewParser(text), text: text}
+	defer expr.RecoverError(&err)
+	r := &parser{Parser: expr.NewParser(text), text: text}
 	s := r.statement()
 	if s.into {
 		r.Fail(s.model.at, "write CREATE MODEL fraud AS SELECT …, fraud AS label FROM payments", "the statement fills a topic, and a model is needed here")
 	}
-	t = &Translation{file: file, text: text, rows: r.rowsOf(s)}
-	t.write(r, r.tree(s))
+	t = &Translation{file: file, text: text, rows: r.generateLabelJoin(s)}
+	t.write(r, r.buildJobTree(s))
 	return t, nil
 }
 
-func placeOf(file, text string, at int) tidemill.Place {
+func positionAt(file, text string, at int) tidemill.Place {
 	line, column := expr.Position(text, at)
 	return tidemill.Place{File: file, Line: line, Column: column}
 }
 
-// node is a node of the generated YAML: a scalar, a mapping or a list.
-type node struct {
+// yamlNode is a node of the generated YAML: a scalar, a mapping or a list.
+type yamlNode struct {
 	key    string // key in the parent mapping; "" for a list item
 	value  string // scalar value, formatted as YAML; "" if the node has parts
-	parts  []*node
-	origin origin
+	parts  []*yamlNode
+	origin lineOrigin
 	// index finds the first child with a given key or, in a list, with a given name. Only the children in
 	// parts[:indexed] have been added to it.
-	index   map[string]*node
+	index   map[string]*yamlNode
 	indexed int
 }
 
 // add appends a child node. at is the byte offset in the statement that it comes from.
-func (n *node) add(key, value string, at int) *node {
-	p := &node{key: key, value: value, origin: origin{at: at}}
+func (n *yamlNode) add(key, value string, at int) *yamlNode {
+	p := &yamlNode{key: key, value: value, origin: lineOrigin{at: at}}
 	n.parts = append(n.parts, p)
 	return p
 }
 
 // find returns the child node with the given key, or nil.
-func (n *node) find(key string) *node {
+func (n *yamlNode) find(key string) *yamlNode {
 	if len(n.parts) > 16 {
-		return n.lookUp(key, func(p *node) string { return p.key })
+		return n.lookUp(key, func(p *yamlNode) string { return p.key })
 	}
 	for _, p := range n.parts {
 		if p.key == key {
@@ -115,8 +115,8 @@ func (n *node) find(key string) *node {
 }
 
 // named returns the item of a YAML list whose "name" key has the given value, or nil.
-func (n *node) named(name string) *node {
-	return n.lookUp(spec.Quote(name), func(p *node) string {
+func (n *yamlNode) named(name string) *yamlNode {
+	return n.lookUp(spec.Quote(name), func(p *yamlNode) string {
 		if own := cmp.Or(p.find("name"), p.find("column")); own != nil {
 			return own.value
 		}
@@ -125,9 +125,9 @@ func (n *node) named(name string) *node {
 }
 
 // lookUp returns the first part for which keyOf returns key. It first indexes the parts that were added since the last call.
-func (n *node) lookUp(key string, keyOf func(*node) string) *node {
+func (n *yamlNode) lookUp(key string, keyOf func(*yamlNode) string) *yamlNode {
 	if n.index == nil {
-		n.index = map[string]*node{}
+		n.index = map[string]*yamlNode{}
 	}
 	for _, p := range n.parts[n.indexed:] {
 		if k := keyOf(p); n.index[k] == nil {
@@ -138,21 +138,21 @@ func (n *node) lookUp(key string, keyOf func(*node) string) *node {
 	return n.index[key]
 }
 
-// tree builds the YAML tree of the job.
-func (r *reader) tree(s *statement) *node {
-	root := &node{}
+// buildJobTree builds the YAML tree of the job.
+func (r *parser) buildJobTree(s *statement) *yamlNode {
+	root := &yamlNode{}
 	root.add("model", spec.Quote(s.model.text), s.model.at)
 	topic := s.topic.text
-	if r.late(s) != nil {
+	if r.delayedLabelItem(s) != nil {
 		topic = s.model.text + rowsEnd
 	}
 	root.add("stream", "", s.topic.at).add("topic", spec.Quote(topic), s.topic.at)
 	label := root.add("label", "", s.items[0].name.at)
-	columns := &node{key: "columns", origin: origin{at: s.items[0].name.at}}
-	features := &node{key: "features", origin: columns.origin}
+	columns := &yamlNode{key: "columns", origin: lineOrigin{at: s.items[0].name.at}}
+	features := &yamlNode{key: "features", origin: columns.origin}
 	histories := map[string]bool{}
 	for i := range s.items {
-		r.column(s, &s.items[i], columns, features, label)
+		r.addSelectItem(s, &s.items[i], columns, features, label)
 		if s.items[i].n.text != "" {
 			histories[spec.Quote(s.items[i].name.text)] = true
 		}
@@ -167,7 +167,7 @@ func (r *reader) tree(s *statement) *node {
 		root.parts = append(root.parts, columns)
 	}
 	if s.where != nil {
-		r.expression(root, "where", s.where)
+		r.addExpression(root, "where", s.where)
 	}
 	root.parts = append(root.parts, features)
 	listed := label.find("column") != nil
@@ -176,19 +176,19 @@ func (r *reader) tree(s *statement) *node {
 			if o := &s.options[i]; ofRows(o) && topic != s.topic.text && !ofBoth(o) {
 				continue
 			} else if (len(o.path) == 3 && o.path[2] == "name") == renames {
-				r.option(root, o)
+				r.addOption(root, o)
 			}
 		}
 	}
 	if root.find("anomalies") != nil && len(label.parts) == 0 {
-		root.parts = slices.DeleteFunc(root.parts, func(p *node) bool { return p == label })
+		root.parts = slices.DeleteFunc(root.parts, func(p *yamlNode) bool { return p == label })
 		root.index, root.indexed = nil, 0
 	} else if label.find("column") == nil {
 		r.Fail(s.items[len(s.items)-1].name.at, "write fraud AS label for the column to predict, or WITH (anomalies = TRUE) to find unusual rows", "no column is the label")
 	}
 	// The label's type cannot be inferred from the rows, because the job may start before the pipe that joins rows with
 	// their delayed labels has written any.
-	if it := r.late(s); it != nil && it.late.Query.Function != join.Exists && label.find("type") == nil && label.find("positive") == nil && label.find("classes") == nil {
+	if it := r.delayedLabelItem(s); it != nil && it.late.Query.Function != join.Exists && label.find("type") == nil && label.find("positive") == nil && label.find("classes") == nil {
 		label.add("type", tidemill.Regression, it.at)
 	}
 	if root.find("architecture") == nil {
@@ -199,15 +199,15 @@ func (r *reader) tree(s *statement) *node {
 			f.add("multi_hot", "{}", f.origin.at)
 		}
 	}
-	r.unused(root, features, listed)
+	r.dropNonInputFeatures(root, features, listed)
 	if len(features.parts) == 0 {
 		r.Fail(s.items[0].name.at, "name the columns that the model is to learn from", "the model has nothing to learn from")
 	}
 	return root
 }
 
-// column adds an item of the SELECT list to the tree, as a column, a feature or the label.
-func (r *reader) column(s *statement, it *item, columns, features, label *node) {
+// addSelectItem adds an item of the SELECT list to the tree, as a column, a feature or the label.
+func (r *parser) addSelectItem(s *statement, it *selectItem, columns, features, label *yamlNode) {
 	isLabel := strings.EqualFold(it.name.text, "label")
 	if it.late != nil {
 		if !isLabel {
@@ -225,9 +225,9 @@ func (r *reader) column(s *statement, it *item, columns, features, label *node) 
 		c := columns.add("", "", it.name.at)
 		c.add("name", spec.Quote(it.name.text), it.name.at)
 		if it.over == nil {
-			r.expression(c, "expr", &it.part)
+			r.addExpression(c, "expr", &it.locatedExpr)
 		} else {
-			r.measured(c, measures[it.fn], it)
+			r.addAggregateArgument(c, measures[it.fn], it)
 			if it.n.text != "" {
 				c.add("n", it.n.text, it.n.at)
 			}
@@ -275,9 +275,9 @@ func (w *window) keyAsYAML() string {
 	return w.key
 }
 
-// expression adds an expression to the tree. It copies the original text, so that error positions can be mapped back.
+// addExpression adds an expression to the tree. It copies the original text, so that error positions can be mapped back.
 // If that text has comments or topic qualifiers, it formats the expression instead.
-func (r *reader) expression(to *node, key string, p *part) {
+func (r *parser) addExpression(to *yamlNode, key string, p *locatedExpr) {
 	text := strings.TrimSpace(r.text[p.from:p.to])
 	again, err := expr.Parse(strings.Map(oneLine, text))
 	exact := err == nil && again.String() == p.node.String() && !strings.Contains(text, "--")
@@ -292,9 +292,9 @@ func (r *reader) expression(to *node, key string, p *part) {
 	}
 }
 
-// measured adds the argument of an aggregate to the YAML tree. An expression without a space or a parenthesis is put in
+// addAggregateArgument adds the argument of an aggregate to the YAML tree. An expression without a space or a parenthesis is put in
 // parentheses, because it would otherwise be read as a column name.
-func (r *reader) measured(to *node, key string, it *item) {
+func (r *parser) addAggregateArgument(to *yamlNode, key string, it *selectItem) {
 	if it.ignoreNulls && it.arg.node == nil {
 		to.add(key, spec.Quote(it.of.text+ignoreNulls), it.of.at)
 		return
@@ -307,7 +307,7 @@ func (r *reader) measured(to *node, key string, it *item) {
 		return
 	}
 	if text := strings.TrimSpace(r.text[it.arg.from:it.arg.to]); strings.ContainsAny(text, " (") {
-		r.expression(to, key, &it.arg)
+		r.addExpression(to, key, &it.arg)
 	} else {
 		to.add(key, spec.Quote("("+it.arg.node.String()+")"), it.arg.from)
 	}
@@ -333,8 +333,8 @@ func oneLine(r rune) rune {
 	return r
 }
 
-// option adds an option's value to the tree. In its key, features and columns are addressed by name.
-func (r *reader) option(root *node, o *option) {
+// addOption adds an option's value to the tree. In its key, features and columns are addressed by name.
+func (r *parser) addOption(root *yamlNode, o *option) {
 	full := strings.Join(o.path, ".")
 	for key, instead := range map[string]string{
 		"model": "the name after CREATE MODEL is the model's", "stream.topic": "FROM names the topic", "where": "write WHERE", "columns": "write columns into the SELECT list",
@@ -347,7 +347,7 @@ func (r *reader) option(root *node, o *option) {
 	at := root
 	for i, key := range o.path {
 		last := i == len(o.path)-1
-		var next *node
+		var next *yamlNode
 		if at == root.find("features") || at == root.find("columns") {
 			if next = at.named(key); next == nil && at.key == "features" && !last && o.path[i+1] == "cross" {
 				next = at.add("", "", o.at)
@@ -388,12 +388,12 @@ func (r *reader) option(root *node, o *option) {
 		}
 		at = next
 	}
-	at.value, at.origin = o.value, origin{at: o.from}
+	at.value, at.origin = o.value, lineOrigin{at: o.from}
 }
 
-// unused deletes the features whose columns an option names as the weight or the label, because these columns are not
+// dropNonInputFeatures deletes the features whose columns an option names as the weight or the label, because these columns are not
 // inputs of the model.
-func (r *reader) unused(root, features *node, listed bool) {
+func (r *parser) dropNonInputFeatures(root, features *yamlNode, listed bool) {
 	value := func(path ...string) string {
 		n := root
 		for _, key := range path {
@@ -407,45 +407,45 @@ func (r *reader) unused(root, features *node, listed bool) {
 	if !listed {
 		not = append(not, value("label", "column"))
 	}
-	features.parts = slices.DeleteFunc(features.parts, func(p *node) bool {
+	features.parts = slices.DeleteFunc(features.parts, func(p *yamlNode) bool {
 		c := p.find("column")
 		return c != nil && len(p.parts) == 1 && slices.Contains(not, c.value)
 	})
 }
 
 // write formats the tree as YAML, one value per line, and records the origin of each line.
-func (t *Translation) write(r *reader, root *node) {
+func (t *Translation) write(r *parser, root *yamlNode) {
 	var b strings.Builder
 	most := min(spec.MaxBytes, 1<<16+24*len(t.text)) // limit the YAML's size, because every item repeats the key columns of its window
-	line := func(o origin, format string, args ...any) {
-		t.lines = append(t.lines, line{o, b.Len()})
+	line := func(o lineOrigin, format string, args ...any) {
+		t.lines = append(t.lines, yamlLine{o, b.Len()})
 		fmt.Fprintf(&b, format+"\n", args...)
 		if b.Len() > most {
 			r.Fail(o.at, "use fewer columns, or shorter names in PARTITION BY", "the job is larger than %d KiB when its windows are written out", most>>10)
 		}
 	}
-	var parts func(n *node, indent string)
-	parts = func(n *node, indent string) {
+	var parts func(n *yamlNode, indent string)
+	parts = func(n *yamlNode, indent string) {
 		for _, p := range n.parts {
 			switch {
 			case p.key == "": // a list item: its parts follow a dash and are aligned
 				dash := "- "
 				for _, q := range p.parts {
-					head := indent + dash + keyOf(q.key) + ":"
+					head := indent + dash + formatYAMLKey(q.key) + ":"
 					dash = "  "
 					if q.value == "" {
 						line(q.origin, "%s", head)
 						parts(q, indent+"    ")
 						continue
 					}
-					line(q.origin.from(head), "%s %s", head, q.value)
+					line(q.origin.withYAMLColumn(head), "%s %s", head, q.value)
 				}
 			case p.value == "":
-				line(p.origin, "%s%s:", indent, keyOf(p.key))
+				line(p.origin, "%s%s:", indent, formatYAMLKey(p.key))
 				parts(p, indent+"  ")
 			default:
-				head := indent + keyOf(p.key) + ":"
-				line(p.origin.from(head), "%s %s", head, p.value)
+				head := indent + formatYAMLKey(p.key) + ":"
+				line(p.origin.withYAMLColumn(head), "%s %s", head, p.value)
 			}
 		}
 	}
@@ -453,9 +453,9 @@ func (t *Translation) write(r *reader, root *node) {
 	t.YAML = []byte(b.String())
 }
 
-// from returns a copy of o that records the YAML column at which the text copied from the statement begins. On its
+// withYAMLColumn returns a copy of o that records the YAML column at which the text copied from the statement begins. On its
 // line, that text is preceded by head, which holds the key, and then by a space and a quote.
-func (o origin) from(head string) origin {
+func (o lineOrigin) withYAMLColumn(head string) lineOrigin {
 	if o.column > 0 {
 		o.column = len([]rune(head)) + 3
 	}
@@ -464,17 +464,17 @@ func (o origin) from(head string) origin {
 
 var plainKey = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_]*$`)
 
-func keyOf(key string) string {
+func formatYAMLKey(key string) string {
 	if plainKey.MatchString(key) && !slices.Contains([]string{"y", "n", "yes", "no", "on", "off", "true", "false", "null"}, strings.ToLower(key)) {
 		return key
 	}
 	return spec.Quote(key)
 }
 
-// place returns the position in the statement that a line and column of the YAML comes from.
-func (t *Translation) place(line, column int) tidemill.Place {
+// statementPosition returns the position in the statement that a line and column of the YAML comes from.
+func (t *Translation) statementPosition(line, column int) tidemill.Place {
 	if line < 1 || line > len(t.lines) {
-		return placeOf(t.file, t.text, 0)
+		return positionAt(t.file, t.text, 0)
 	}
 	o := t.lines[line-1]
 	at := o.at
@@ -495,37 +495,37 @@ func (t *Translation) place(line, column int) tidemill.Place {
 			escaped = !escaped && r == '\\'
 		}
 	}
-	return placeOf(t.file, t.text, at)
+	return positionAt(t.file, t.text, at)
 }
 
-// Text rewrites the YAML positions in a message to positions in the statement. The message may come from a server that
+// RemapMessage rewrites the YAML positions in a message to positions in the statement. The message may come from a server that
 // received the YAML under the statement's file name.
-func (t *Translation) Text(text string) string {
+func (t *Translation) RemapMessage(text string) string {
 	places := regexp.MustCompile(regexp.QuoteMeta(t.file) + `:(\d+):(\d+)`)
 	return places.ReplaceAllStringFunc(text, func(s string) string {
 		m := places.FindStringSubmatch(s)
 		line, _ := strconv.Atoi(m[1])
 		column, _ := strconv.Atoi(m[2])
-		return t.place(line, column).String()
+		return t.statementPosition(line, column).String()
 	})
 }
 
-// Located returns err with its positions rewritten to refer to the statement.
-func (t *Translation) Located(err error) error {
+// RemapError returns err with its positions rewritten to refer to the statement.
+func (t *Translation) RemapError(err error) error {
 	if err == nil {
 		return nil
 	}
-	if text := t.Text(err.Error()); text != err.Error() {
-		return &located{text, err}
+	if text := t.RemapMessage(err.Error()); text != err.Error() {
+		return &remappedError{text, err}
 	}
 	return err
 }
 
-// located wraps an error, replacing its text with one that has rewritten positions.
-type located struct {
+// remappedError wraps an error, replacing its text with one that has rewritten positions.
+type remappedError struct {
 	text string
 	err  error
 }
 
-func (e *located) Error() string { return e.text }
-func (e *located) Unwrap() error { return e.err }
+func (e *remappedError) Error() string { return e.text }
+func (e *remappedError) Unwrap() error { return e.err }

@@ -11,7 +11,7 @@ import (
 )
 
 // over parses the OVER clause of an aggregate in the SELECT list.
-func (r *reader) over(s *statement, fn expr.Token, it *item) {
+func (r *parser) over(s *statement, fn expr.Token, it *selectItem) {
 	if !r.Accept("OVER") {
 		r.Fail(fn.At, "write "+it.fn+"("+it.of.text+") OVER ("+example+")", "%s has no window: an aggregate needs an OVER clause", it.fn)
 	}
@@ -20,12 +20,12 @@ func (r *reader) over(s *statement, fn expr.Token, it *item) {
 		return
 	}
 	t := r.Peek()
-	r.named = append(r.named, reference{len(s.items), r.name("the window", "write OVER h, and WINDOW h AS ("+example+") at the end")})
+	r.named = append(r.named, windowReference{len(s.items), r.name("the window", "write OVER h, and WINDOW h AS ("+example+") at the end")})
 	it.over = &window{at: t.At}
 }
 
 // window parses a window definition, up to and including its closing parenthesis.
-func (r *reader) window(at int) *window {
+func (r *parser) window(at int) *window {
 	w := &window{at: r.Peek().At}
 	if r.Is(")") {
 		r.Fail(at, "write OVER ("+example+")", "the window is empty")
@@ -33,12 +33,12 @@ func (r *reader) window(at int) *window {
 	if r.Accept("PARTITION") {
 		r.Expect("BY", "write PARTITION BY card")
 		for {
-			p := r.part()
+			p := r.parseExpression()
 			key := p.node.Name
 			if p.node.Op != expr.OpColumn {
 				key = "(" + p.node.String() + ")"
 			}
-			w.by = append(w.by, name{key, p.from})
+			w.by = append(w.by, identifier{key, p.from})
 			if !r.Accept(",") {
 				break
 			}
@@ -48,11 +48,11 @@ func (r *reader) window(at int) *window {
 		r.Fail(r.Peek().At, "write "+example, "the window has no order")
 	}
 	r.Expect("BY", "write ORDER BY ts")
-	p := r.part()
+	p := r.parseExpression()
 	if p.node.Op != expr.OpColumn {
 		r.Fail(p.from, "write ORDER BY and the column with the event's time", "a window must be ordered by a column, not an expression")
 	}
-	w.order = name{p.node.Name, p.from}
+	w.order = identifier{p.node.Name, p.from}
 	switch t := r.Peek(); {
 	case r.Is("DESC"):
 		r.Fail(t.At, "leave it out: a window looks back", "there is no DESC")
@@ -68,7 +68,7 @@ func (r *reader) window(at int) *window {
 }
 
 // frame parses a window's frame, which sets how far it looks back.
-func (r *reader) frame(w *window, at int) {
+func (r *parser) frame(w *window, at int) {
 	const form = "RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW"
 	t := r.Peek()
 	switch {
@@ -112,7 +112,7 @@ func (r *reader) frame(w *window, at int) {
 }
 
 // frameEnd parses the end of a frame. A frame that ends where it begins holds the rows of that time.
-func (r *reader) frameEnd(w *window) {
+func (r *parser) frameEnd(w *window) {
 	t := r.Peek()
 	if r.Accept("CURRENT", "ROW") {
 		return
@@ -136,7 +136,7 @@ const seasonalFrame = "RANGE BETWEEN INTERVAL '7' DAY PRECEDING AND INTERVAL '7'
 var units = map[string]time.Duration{"SECOND": time.Second, "MINUTE": time.Minute, "HOUR": time.Hour, "DAY": 24 * time.Hour, "WEEK": 7 * 24 * time.Hour}
 
 // interval reads INTERVAL '1' HOUR, also as INTERVAL 1 HOUR and INTERVAL '1 hour'.
-func (r *reader) interval() time.Duration {
+func (r *parser) interval() time.Duration {
 	const form = "write INTERVAL '1' HOUR"
 	r.Next()
 	t := r.Next()
@@ -176,8 +176,8 @@ func (r *reader) interval() time.Duration {
 	return time.Duration(n) * by
 }
 
-// windows parses the list of named windows after WINDOW.
-func (r *reader) windows(s *statement) {
+// namedWindows parses the list of named windows after WINDOW.
+func (r *parser) namedWindows(s *statement) {
 	for {
 		n := r.name("the window", "write WINDOW h AS ("+example+")")
 		if s.windows[n.text] != nil {
@@ -192,8 +192,8 @@ func (r *reader) windows(s *statement) {
 	}
 }
 
-// resolve links items to the named windows that they use, and checks that all windows are ordered by the same column.
-func (r *reader) resolve(s *statement) {
+// resolveWindows links items to the named windows that they use, and checks that all windows are ordered by the same column.
+func (r *parser) resolveWindows(s *statement) {
 	for _, ref := range r.named {
 		w := s.windows[ref.name.text]
 		if w == nil {
@@ -206,7 +206,7 @@ func (r *reader) resolve(s *statement) {
 		}
 		s.items[ref.item].over = w
 	}
-	var order name
+	var order identifier
 	for _, it := range s.items {
 		if it.over == nil {
 			continue

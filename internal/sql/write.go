@@ -20,25 +20,25 @@ func Write(s *tidemill.Spec) (string, error) {
 	for i := range slices.Backward(s.Columns) {
 		w.columns[s.Columns[i].Name] = &s.Columns[i]
 	}
-	features := w.items()
+	features := w.buildSelectList()
 	for _, p := range spec.Pairs(s) {
 		switch path := strings.Join(p.Path, "."); {
 		case path == "stream.offsets" && s.Stream.From != "": // another submit resolves the offsets again
 		case path == "gate.clip": // this key has no effect
 		case path == "label.column" && w.label, path == "time.column" && w.order != "":
 		default:
-			w.options = append(w.options, setting{p.Path, value(p)})
+			w.options = append(w.options, withOption{p.Path, formatValue(p)})
 		}
 	}
 	w.options = append(w.options, features...)
-	want := normal(s)
+	want := semanticHash(s)
 	same := func() bool {
 		t, err := Translate([]byte(w.text()), "job.sql")
 		if err != nil {
 			return false
 		}
 		doc, err := spec.Parse(t.YAML, "job.sql")
-		return err == nil && normal(doc.Spec) == want
+		return err == nil && semanticHash(doc.Spec) == want
 	}
 	if !same() {
 		return "", tidemill.Invalid("the job cannot be expressed in SQL", "print it by `tidemill job "+s.Model+" --yaml`")
@@ -57,26 +57,26 @@ func Write(s *tidemill.Spec) (string, error) {
 // options are written even if they state a default.
 const maxTried = 100
 
-// normal returns a hash of a job's meaning. It ignores the spelling of expressions and the order of columns and
+// semanticHash returns a hash of a job's meaning. It ignores the spelling of expressions and the order of columns and
 // features.
-func normal(s *tidemill.Spec) string {
+func semanticHash(s *tidemill.Spec) string {
 	c := *s
 	c.Choice, c.Ignore, c.Stream.Events, c.Stream.Pipes, c.CPUReason = nil, nil, "", nil, ""
 	if c.Stream.From != "" {
 		c.Stream.Offsets = nil
 	}
-	c.Where = canonical(c.Where, s.Stream.Topic)
+	c.Where = canonicalExpression(c.Where, s.Stream.Topic)
 	c.Columns = slices.Clone(s.Columns)
 	for i := range c.Columns {
 		m := &c.Columns[i]
-		m.Expr = canonical(m.Expr, s.Stream.Topic)
+		m.Expr = canonicalExpression(m.Expr, s.Stream.Topic)
 		texts := []*string{&m.Count, &m.Sum, &m.Mean, &m.Min, &m.Max, &m.Distinct, &m.First, &m.Last, &m.Lag, &m.Since, &m.Recent}
 		m.By = slices.Clone(m.By)
 		for k := range m.By {
 			texts = append(texts, &m.By[k])
 		}
 		for _, of := range texts {
-			if n := windowed.Expression(*of, s.Stream.Topic, nil); n != nil {
+			if n := windowed.ParseArgument(*of, s.Stream.Topic, nil); n != nil {
 				*of = "(" + n.String() + ")"
 			}
 		}
@@ -84,7 +84,7 @@ func normal(s *tidemill.Spec) string {
 	slices.SortFunc(c.Columns, func(a, b tidemill.MemorySpec) int { return strings.Compare(a.Name, b.Name) })
 	c.Features = slices.Clone(s.Features)
 	for i := range c.Features {
-		if standard(s, &c.Features[i]) {
+		if hasDefaultStandardize(s, &c.Features[i]) {
 			c.Features[i].Standardize = nil
 		}
 	}
@@ -92,27 +92,27 @@ func normal(s *tidemill.Spec) string {
 	return c.Hash()
 }
 
-// standard reports whether a feature's standardize setting only repeats the default for numbers. It returns false for
+// hasDefaultStandardize reports whether a feature's standardize setting only repeats the default for numbers. It returns false for
 // the time column, where the setting marks the time as a number.
-func standard(s *tidemill.Spec, f *tidemill.FeatureSpec) bool {
+func hasDefaultStandardize(s *tidemill.Spec, f *tidemill.FeatureSpec) bool {
 	return edition.BaselineStart.In(s.Rules) && f.Standardize != nil && f.Bucketize == nil && f.Column != s.Time.Column
 }
 
-func canonical(text, topic string) string {
+func canonicalExpression(text, topic string) string {
 	if n, err := expr.Parse(text, topic); text != "" && err == nil {
 		return n.String()
 	}
 	return text
 }
 
-// setting is an option of WITH.
-type setting struct {
+// withOption is an option of WITH.
+type withOption struct {
 	path  []string
 	value string
 }
 
-// value formats the value of a job key as SQL.
-func value(p spec.Pair) string {
+// formatValue formats the value of a job key as SQL.
+func formatValue(p spec.Pair) string {
 	switch {
 	case p.Value == "true" && !p.Text || p.Value == "false" && !p.Text:
 		return strings.ToUpper(p.Value)
@@ -132,23 +132,23 @@ type writer struct {
 	numbers map[string]int // index in windows of each window definition
 	order   string         // name of the time column; "" if there are no windows
 	label   bool           // whether the SELECT list has an item named label
-	options []setting
+	options []withOption
 }
 
-// items builds the SELECT list from the features, the other columns of the job, and the label. It returns the features'
+// buildSelectList builds the SELECT list from the features, the other columns of the job, and the label. It returns the features'
 // options.
-func (w *writer) items() (options []setting) {
-	var renamed []setting // renames come last, after the options that use the old name
+func (w *writer) buildSelectList() (options []withOption) {
+	var renamed []withOption // renames come last, after the options that use the old name
 	for i := range w.s.Features {
 		f := &w.s.Features[i]
 		own := f.Name
 		switch m := w.columns[f.Column]; {
 		case len(f.Cross) > 0:
 		case m != nil && !w.made[m.Name]:
-			w.add(m)
+			w.addSelectItem(m)
 			own = m.Name
 			if f.Name != m.Name {
-				renamed = append(renamed, setting{[]string{"features", m.Name, "name"}, expr.QuoteText(f.Name)})
+				renamed = append(renamed, withOption{[]string{"features", m.Name, "name"}, expr.QuoteText(f.Name)})
 			}
 		case f.Name == f.Column:
 			w.list = append(w.list, expr.Quote(f.Column))
@@ -156,17 +156,17 @@ func (w *writer) items() (options []setting) {
 			w.list = append(w.list, expr.Quote(f.Column)+" AS "+expr.Quote(f.Name))
 		}
 		explicit := *f
-		if standard(w.s, f) {
+		if hasDefaultStandardize(w.s, f) {
 			explicit.Standardize = nil
 		}
 		for _, p := range spec.FeaturePairs(&explicit) {
-			options = append(options, setting{append([]string{"features", own}, p.Path...), value(p)})
+			options = append(options, withOption{append([]string{"features", own}, p.Path...), formatValue(p)})
 		}
 	}
 	label := w.s.Label.Column
 	for i := range w.s.Columns {
 		if m := &w.s.Columns[i]; !w.made[m.Name] {
-			w.add(m)
+			w.addSelectItem(m)
 			w.label = w.label || m.Name == label && strings.EqualFold(label, "label")
 		}
 	}
@@ -176,17 +176,17 @@ func (w *writer) items() (options []setting) {
 	return append(options, renamed...)
 }
 
-// add appends a computed column or windowed aggregate to the SELECT list.
-func (w *writer) add(m *tidemill.MemorySpec) {
+// addSelectItem appends a computed column or windowed aggregate to the SELECT list.
+func (w *writer) addSelectItem(m *tidemill.MemorySpec) {
 	w.made[m.Name] = true
 	name := " AS " + expr.Quote(m.Name)
 	if m.Expr != "" {
-		w.list = append(w.list, canonical(m.Expr, w.s.Stream.Topic)+name)
+		w.list = append(w.list, canonicalExpression(m.Expr, w.s.Stream.Topic)+name)
 		return
 	}
 	w.order = w.s.Time.Column
 	of := func(text string) string {
-		if n := windowed.Expression(text, w.s.Stream.Topic, nil); n != nil {
+		if n := windowed.ParseArgument(text, w.s.Stream.Topic, nil); n != nil {
 			return n.String()
 		}
 		return expr.Quote(text)
@@ -197,9 +197,9 @@ func (w *writer) add(m *tidemill.MemorySpec) {
 	}
 	end := "CURRENT ROW"
 	if m.Period > 0 {
-		end = interval(m.Period) + " PRECEDING"
+		end = formatInterval(m.Period) + " PRECEDING"
 	}
-	over := "ORDER BY " + expr.Quote(w.order) + " RANGE BETWEEN " + interval(m.Within) + " PRECEDING AND " + end
+	over := "ORDER BY " + expr.Quote(w.order) + " RANGE BETWEEN " + formatInterval(m.Within) + " PRECEDING AND " + end
 	if by != nil {
 		over = "PARTITION BY " + strings.Join(by, ", ") + " " + over
 	}
@@ -229,10 +229,10 @@ func (w *writer) add(m *tidemill.MemorySpec) {
 	}
 	w.list = append(w.list, item+name)
 	if m.MaxBytes > 0 {
-		w.options = append(w.options, setting{[]string{"columns", m.Name, "max_bytes"}, fmt.Sprint(m.MaxBytes)})
+		w.options = append(w.options, withOption{[]string{"columns", m.Name, "max_bytes"}, fmt.Sprint(m.MaxBytes)})
 	}
 	if m.Tile > 0 {
-		w.options = append(w.options, setting{[]string{"columns", m.Name, "tile"}, expr.QuoteText(m.Tile.String())})
+		w.options = append(w.options, withOption{[]string{"columns", m.Name, "tile"}, expr.QuoteText(m.Tile.String())})
 	}
 }
 
@@ -242,8 +242,8 @@ var functions = map[string]string{
 	tidemill.MeasureFirst: "FIRST_VALUE", tidemill.MeasureLast: "LAST_VALUE", tidemill.MeasureLag: "LAG", tidemill.MeasureDistinct: "APPROX_COUNT_DISTINCT",
 }
 
-// interval formats a duration as an INTERVAL, in the largest unit that divides it.
-func interval(d time.Duration) string {
+// formatInterval formats a duration as an INTERVAL, in the largest unit that divides it.
+func formatInterval(d time.Duration) string {
 	for _, unit := range []string{"DAY", "HOUR", "MINUTE"} {
 		if d%units[unit] == 0 {
 			return fmt.Sprintf("INTERVAL '%d' %s", d/units[unit], unit)
@@ -275,7 +275,7 @@ func (w *writer) text() string {
 	}
 	b.WriteString(" AS\nSELECT " + strings.Join(w.list, ",\n       ") + "\nFROM " + expr.Quote(w.s.Stream.Topic))
 	if w.s.Where != "" {
-		b.WriteString("\nWHERE " + canonical(w.s.Where, w.s.Stream.Topic))
+		b.WriteString("\nWHERE " + canonicalExpression(w.s.Where, w.s.Stream.Topic))
 	}
 	for i, over := range w.windows {
 		open := ",\n       "

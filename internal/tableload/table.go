@@ -55,11 +55,11 @@ type Table struct {
 	reordered arrow.RecordBatch // all rows in their new order; nil if the order is kept and the files are read again
 	places    []int             // for each reordered row, its index in the files
 
-	order *autospec.Order
+	order *autospec.SortDetector
 
 	// Order is the result of checking the files' row order. If that order should not be kept, the rows are sorted by
 	// their time column, or else shuffled, which sets Shuffled. TooLarge is set if the table is too large to reorder.
-	Order              autospec.Verdict
+	Order              autospec.ReorderDecision
 	Shuffled, TooLarge bool
 	// Counting lists the columns of a reordered table that increase with every row. They would reveal a row's original
 	// position.
@@ -85,7 +85,7 @@ func (t *Table) Check(label *tidemill.LabelSpec) error {
 	case t.labels.Values() == 1:
 		return tidemill.Invalid("every row has the same label in column %q, so there is nothing to tell apart", "give rows with other labels too, or name another column", label.Column)
 	}
-	_, _, err := autospec.Task(label, t.schema.Field(t.schema.FieldIndices(label.Column)[0]), t.labels)
+	_, _, err := autospec.InferTask(label, t.schema.Field(t.schema.FieldIndices(label.Column)[0]), t.labels)
 	return err
 }
 
@@ -133,9 +133,9 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 		}
 		return nil
 	}
-	err := t.read(ctx, nil, take)
+	err := t.forEachBatch(ctx, nil, take)
 	// later rows need wider types, so read again from the beginning
-	for wider := (*widerError)(nil); errors.As(err, &wider); err = t.read(ctx, nil, take) {
+	for wider := (*widerError)(nil); errors.As(err, &wider); err = t.forEachBatch(ctx, nil, take) {
 		t.release()
 		t.cfg.Read.Types = maps.Clone(t.cfg.Read.Types)
 		if t.cfg.Read.Types == nil {
@@ -149,14 +149,14 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 	}
 	if err == nil && !cfg.KeepOrder {
 		if cfg.Label != "" {
-			t.Order = t.order.Judge(t.labels, t.task())
+			t.Order = t.order.DecideReorder(t.labels, t.labelType())
 		}
 		if cfg.InTime && t.Order.Time == "" {
 			t.Order = cmp.Or(t.order.InTime(), t.Order)
 		}
 		if t.Order.By != "" {
 			if t.TooLarge = size > maxShuffled; !t.TooLarge {
-				err = t.arrange(ctx)
+				err = t.sortOrShuffle(ctx)
 			}
 		}
 	}
@@ -180,15 +180,15 @@ func (t *Table) noColumn(schema *arrow.Schema, name string) error {
 	for _, f := range schema.Fields() {
 		names = append(names, f.Name)
 	}
-	remedy := fmt.Sprintf("its columns are %s", joined(names))
+	remedy := fmt.Sprintf("its columns are %s", formatNameList(names))
 	if near := tidemill.Nearest(name, names); near != "" {
 		remedy = fmt.Sprintf("did you mean %q?", near)
 	}
 	return &tidemill.InputError{Place: tidemill.Place{File: t.cfg.Files[0]}, What: fmt.Sprintf("there is no column %q", name), Remedy: remedy}
 }
 
-// joined formats a list of names for a message, and truncates a long list.
-func joined(names []string) string {
+// formatNameList formats a list of names for a message, and truncates a long list.
+func formatNameList(names []string) string {
 	const most = 12
 	out := ""
 	for i, n := range names[:min(len(names), most)] {
@@ -203,9 +203,9 @@ func joined(names []string) string {
 	return out
 }
 
-// read calls f with all rows of all files, in order. types overrides the types of the columns that it lists. t.schema
+// forEachBatch calls f with all rows of all files, in order. types overrides the types of the columns that it lists. t.schema
 // becomes the union of the schemas of the files read so far.
-func (t *Table) read(ctx context.Context, types map[string]arrow.DataType, f func(schema *arrow.Schema, rec arrow.RecordBatch) error) error {
+func (t *Table) forEachBatch(ctx context.Context, types map[string]arrow.DataType, f func(schema *arrow.Schema, rec arrow.RecordBatch) error) error {
 	for _, name := range t.cfg.Files {
 		if err := t.readFile(ctx, name, types, f); err != nil {
 			return err
@@ -236,7 +236,7 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 		return err
 	}
 	defer rs.Close()
-	for _, w := range file.Describe(rs).Warnings {
+	for _, w := range file.DetectionOf(rs).Warnings {
 		if !slices.ContainsFunc(t.Warnings, func(earlier string) bool { return strings.HasSuffix(earlier, ": "+w) }) {
 			t.Warnings = append(t.Warnings, name+": "+w)
 		}
@@ -252,11 +252,11 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 		}
 	}
 	merged := arrow.NewSchema(fields, nil)
-	if err := rows.Compatible(merged, rs.Schema()); err != nil {
+	if err := rows.CheckCompatible(merged, rs.Schema()); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	t.schema = merged
-	fit := rows.NewFitter(merged, nil)
+	fit := rows.NewSchemaConverter(merged, nil)
 	for ctx.Err() == nil {
 		c, err := rs.Next(chunkRows)
 		if errors.Is(err, io.EOF) {
@@ -291,7 +291,7 @@ func (e *widerError) Error() string { return "later rows have decimals" }
 func widerThan(schema, rec *arrow.Schema) error {
 	types := map[string]arrow.DataType{}
 	for _, f := range rec.Fields() {
-		if at := schema.FieldIndices(f.Name); len(at) > 0 && rows.Widens(schema.Field(at[0]).Type, f.Type) {
+		if at := schema.FieldIndices(f.Name); len(at) > 0 && rows.CanWiden(schema.Field(at[0]).Type, f.Type) {
 			types[f.Name] = f.Type
 		}
 	}
@@ -301,25 +301,25 @@ func widerThan(schema, rec *arrow.Schema) error {
 	return &widerError{types}
 }
 
-// task returns the label's type, as configured or as inferred from its values.
-func (t *Table) task() string {
+// labelType returns the label's type, as configured or as inferred from its values.
+func (t *Table) labelType() string {
 	label := tidemill.LabelSpec{Column: t.cfg.Label, Type: t.cfg.Task}
 	// an error here is reported later by Table.Check
-	_, _, _ = autospec.Task(&label, t.schema.Field(t.schema.FieldIndices(t.cfg.Label)[0]), t.labels)
+	_, _, _ = autospec.InferTask(&label, t.schema.Field(t.schema.FieldIndices(t.cfg.Label)[0]), t.labels)
 	return label.Type
 }
 
-// arrange loads all rows into memory, and sorts them by their time column or shuffles them with the seed.
-func (t *Table) arrange(ctx context.Context) error {
-	t.Counting = autospec.Counting(t.schema, t.sample)
+// sortOrShuffle loads all rows into memory, and sorts them by their time column or shuffles them with the seed.
+func (t *Table) sortOrShuffle(ctx context.Context) error {
+	t.Counting = autospec.RowNumberColumns(t.schema, t.sample)
 	var parts []arrow.RecordBatch
 	defer func() {
 		for _, p := range parts {
 			p.Release()
 		}
 	}()
-	fit := rows.NewFitter(t.schema, nil)
-	err := t.read(ctx, nil, func(_ *arrow.Schema, rec arrow.RecordBatch) error {
+	fit := rows.NewSchemaConverter(t.schema, nil)
+	err := t.forEachBatch(ctx, nil, func(_ *arrow.Schema, rec arrow.RecordBatch) error {
 		rec, err := fit.Fit(rec)
 		if err == nil {
 			parts = append(parts, rec)
@@ -361,7 +361,7 @@ func (t *Table) Each(ctx context.Context, from int64, types map[string]arrow.Dat
 		return f(part)
 	}
 	if t.reordered == nil {
-		return t.read(ctx, types, func(_ *arrow.Schema, rec arrow.RecordBatch) error { return give(rec) })
+		return t.forEachBatch(ctx, types, func(_ *arrow.Schema, rec arrow.RecordBatch) error { return give(rec) })
 	}
 	for i := int64(0); i < t.reordered.NumRows() && ctx.Err() == nil; i += chunkRows {
 		part := t.reordered.NewSlice(i, min(i+chunkRows, t.reordered.NumRows()))
@@ -379,7 +379,7 @@ func (t *Table) Places() []int { return t.places }
 
 // EachAsRead calls f with the rows in the order of the files.
 func (t *Table) EachAsRead(ctx context.Context, f func(rec arrow.RecordBatch) error) error {
-	return t.read(ctx, nil, func(_ *arrow.Schema, rec arrow.RecordBatch) error { return f(rec) })
+	return t.forEachBatch(ctx, nil, func(_ *arrow.Schema, rec arrow.RecordBatch) error { return f(rec) })
 }
 
 // Example returns an example value of each column, as text. It leaves out columns that have no value in the first rows.

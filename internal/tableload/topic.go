@@ -38,7 +38,7 @@ func (t *Table) Compare(ctx context.Context, stream source.Stream, name string) 
 	switch {
 	case info.Partitions != 1 || info.First.Rows() > 0 || have > t.rows:
 		return 0, false, nil
-	case rows.Compatible(info.Schema, t.schema) != nil, !t.SameTypes(info.Schema):
+	case rows.CheckCompatible(info.Schema, t.schema) != nil, !t.SameTypes(info.Schema):
 		return 0, false, nil
 	case have == 0:
 		return 0, true, nil
@@ -48,7 +48,7 @@ func (t *Table) Compare(ctx context.Context, stream source.Stream, name string) 
 		return 0, false, err
 	}
 	defer r.Close()
-	fit := rows.NewFitter(info.Schema, nil)
+	fit := rows.NewSchemaConverter(info.Schema, nil)
 	err = t.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
 		rec, err := fit.Fit(rec)
 		if err != nil {
@@ -97,7 +97,7 @@ func (t *Table) SameTypes(schema *arrow.Schema) bool {
 			continue
 		}
 		set := slices.ContainsFunc(t.cfg.Read.Columns, func(c file.ColumnType) bool { return c.Name == f.Name })
-		if set || !rows.Widens(other, f.Type) && !rows.Widens(f.Type, other) {
+		if set || !rows.CanWiden(other, f.Type) && !rows.CanWiden(f.Type, other) {
 			return false
 		}
 	}
@@ -128,7 +128,7 @@ func (t *Table) Put(ctx context.Context, stream source.Stream, name string, have
 	r, w := io.Pipe()
 	wrote := make(chan error, 1)
 	go func() {
-		err := t.write(ctx, w)
+		err := t.writeArrowStream(ctx, w)
 		_ = w.CloseWithError(err)
 		wrote <- err
 	}()
@@ -144,9 +144,9 @@ func (t *Table) Put(ctx context.Context, stream source.Stream, name string, have
 	return err
 }
 
-func (t *Table) write(ctx context.Context, w io.Writer) error {
+func (t *Table) writeArrowStream(ctx context.Context, w io.Writer) error {
 	out := ipc.NewWriter(w, ipc.WithSchema(t.schema))
-	fit := rows.NewFitter(t.schema, nil)
+	fit := rows.NewSchemaConverter(t.schema, nil)
 	err := t.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
 		rec, err := fit.Fit(rec)
 		if err != nil {

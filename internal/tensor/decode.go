@@ -14,10 +14,10 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Decode builds a column from n elements written by Encode and the null positions written by Nulls. The caller releases
+// Decode builds a column from n elements written by Encode and the null positions written by FormatNullPositions. The caller releases
 // the column. Malformed input yields an error that wraps tidemill.ErrCorrupt.
 func Decode(datatype string, raw []byte, nulls string, n int) (arrow.Array, error) {
-	valid, err := present(nulls, n)
+	valid, err := parseValidity(nulls, n)
 	if err != nil {
 		return nil, err
 	}
@@ -79,8 +79,8 @@ func buildColumn[T any, B builder[T]](b B, valid []bool, err error, value func(i
 	return b.NewArray(), nil
 }
 
-// present parses a list of null positions and returns, for each of n elements, whether it has a value.
-func present(nulls string, n int) ([]bool, error) {
+// parseValidity parses a list of null positions and returns, for each of n elements, whether it has a value.
+func parseValidity(nulls string, n int) ([]bool, error) {
 	valid := make([]bool, n)
 	for i := range valid {
 		valid[i] = true

@@ -43,7 +43,7 @@ func TestDecode(t *testing.T) {
 		if err != nil {
 			r.Fatal(err)
 		}
-		got, err := Decode(datatype, raw, Nulls(col), n)
+		got, err := Decode(datatype, raw, FormatNullPositions(col), n)
 		if err != nil {
 			r.Fatal(err)
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// Nulls returns the positions of a column's null elements as a comma-separated list.
-func Nulls(col arrow.Array) string {
+// FormatNullPositions returns the positions of a column's null elements as a comma-separated list.
+func FormatNullPositions(col arrow.Array) string {
 	if col.NullN() == 0 {
 		return ""
 	}
@@ -33,21 +33,21 @@ func Nulls(col arrow.Array) string {
 func Encode(col arrow.Array) (datatype string, raw []byte, err error) {
 	switch a := col.(type) {
 	case *array.Int64:
-		return "INT64", int64s(a), nil
+		return "INT64", encodeInt64s(a), nil
 	case *array.Int32:
-		return "INT64", int64s(a), nil
+		return "INT64", encodeInt64s(a), nil
 	case *array.Int16:
-		return "INT64", int64s(a), nil
+		return "INT64", encodeInt64s(a), nil
 	case *array.Int8:
-		return "INT64", int64s(a), nil
+		return "INT64", encodeInt64s(a), nil
 	case *array.Uint64:
-		return "UINT64", int64s(a), nil
+		return "UINT64", encodeInt64s(a), nil
 	case *array.Uint32:
-		return "INT64", int64s(a), nil
+		return "INT64", encodeInt64s(a), nil
 	case *array.Uint16:
-		return "INT64", int64s(a), nil
+		return "INT64", encodeInt64s(a), nil
 	case *array.Uint8:
-		return "INT64", int64s(a), nil
+		return "INT64", encodeInt64s(a), nil
 	case *array.Float64:
 		b := make([]byte, 0, 8*a.Len())
 		for i := range a.Len() {
@@ -55,9 +55,9 @@ func Encode(col arrow.Array) (datatype string, raw []byte, err error) {
 		}
 		return "FP64", b, nil
 	case *array.Float32:
-		return "FP32", float32s(a.Len(), a.Value), nil
+		return "FP32", encodeFloat32s(a.Len(), a.Value), nil
 	case *array.Float16:
-		return "FP32", float32s(a.Len(), func(i int) float32 { return a.Value(i).Float32() }), nil
+		return "FP32", encodeFloat32s(a.Len(), func(i int) float32 { return a.Value(i).Float32() }), nil
 	case *array.Boolean:
 		b := make([]byte, a.Len())
 		for i := range b {
@@ -67,26 +67,26 @@ func Encode(col arrow.Array) (datatype string, raw []byte, err error) {
 		}
 		return "BOOL", b, nil
 	}
-	text := textOf(col)
+	text := textReader(col)
 	if text == nil {
 		return "", nil, tidemill.Invalid("values of type %s cannot be sent", "send numbers, text or booleans", col.DataType())
 	}
-	return "BYTES", texts(col, text), nil
+	return "BYTES", encodeTexts(col, text), nil
 }
 
 // EncodeField is like Encode, for a column that is described by f. It writes local times without a zone, so that the
 // receiver applies the model's.
 func EncodeField(f arrow.Field, col arrow.Array) (datatype string, raw []byte, err error) {
 	a, ok := col.(*array.Timestamp)
-	if !ok || !zone.Local(f) {
+	if !ok || !zone.IsLocal(f) {
 		return Encode(col)
 	}
 	unit := a.DataType().(*arrow.TimestampType).Unit //nolint:forcetypeassert // the array has this type
-	return "BYTES", texts(col, func(i int) string { return a.Value(i).ToTime(unit).UTC().Format("2006-01-02T15:04:05.999999999") }), nil
+	return "BYTES", encodeTexts(col, func(i int) string { return a.Value(i).ToTime(unit).UTC().Format("2006-01-02T15:04:05.999999999") }), nil
 }
 
-// texts encodes the text of each element that is not null.
-func texts(col arrow.Array, text func(i int) string) (b []byte) {
+// encodeTexts encodes the text of each element that is not null.
+func encodeTexts(col arrow.Array, text func(i int) string) (b []byte) {
 	for i := range col.Len() {
 		var s string
 		if col.IsValid(i) {
@@ -98,8 +98,8 @@ func texts(col arrow.Array, text func(i int) string) (b []byte) {
 	return b
 }
 
-// int64s encodes integers as 64 bits each.
-func int64s[T int8 | int16 | int32 | int64 | uint8 | uint16 | uint32 | uint64](a interface {
+// encodeInt64s encodes integers as 64 bits each.
+func encodeInt64s[T int8 | int16 | int32 | int64 | uint8 | uint16 | uint32 | uint64](a interface {
 	Len() int
 	Value(i int) T
 }) []byte {
@@ -110,7 +110,7 @@ func int64s[T int8 | int16 | int32 | int64 | uint8 | uint16 | uint32 | uint64](a
 	return b
 }
 
-func float32s(n int, value func(i int) float32) []byte {
+func encodeFloat32s(n int, value func(i int) float32) []byte {
 	b := make([]byte, 0, 4*n)
 	for i := range n {
 		b = binary.LittleEndian.AppendUint32(b, math.Float32bits(value(i)))
@@ -118,9 +118,9 @@ func float32s(n int, value func(i int) float32) []byte {
 	return b
 }
 
-// textOf returns a function that reads a column's values as text, or nil if the type has no text form. Times are
+// textReader returns a function that reads a column's values as text, or nil if the type has no text form. Times are
 // converted to text, because a number would be interpreted in the unit of the model's column, which is unknown here.
-func textOf(col arrow.Array) func(i int) string {
+func textReader(col arrow.Array) func(i int) string {
 	when := func(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 	switch a := col.(type) {
 	case interface{ Value(i int) string }:
@@ -135,7 +135,7 @@ func textOf(col arrow.Array) func(i int) string {
 	case *array.Date64:
 		return func(i int) string { return a.Value(i).ToTime().Format(time.DateOnly) }
 	case *array.Dictionary:
-		if word := textOf(a.Dictionary()); word != nil {
+		if word := textReader(a.Dictionary()); word != nil {
 			return func(i int) string { return word(a.GetValueIndex(i)) }
 		}
 	}

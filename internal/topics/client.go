@@ -37,12 +37,12 @@ func (c *Client) Create(ctx context.Context, name string, partitions int, schema
 	if _, err := c.node.Create(ctx, &topicspb.Shape{Topic: name, Partitions: int32(partitions), Schema: b}); err != nil {
 		return nil, err
 	}
-	return remote{c.node, name}, nil
+	return remoteTopic{c.node, name}, nil
 }
 
 // Open implements source.Stream.
 func (c *Client) Open(ctx context.Context, name string) (source.Topic, error) {
-	t := remote{c.node, name}
+	t := remoteTopic{c.node, name}
 	if _, err := t.Info(ctx); err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 }
 
 // Configure has the node apply settings to a topic.
-func (c *Client) Configure(ctx context.Context, name string, s Settings) error {
+func (c *Client) Configure(ctx context.Context, name string, s TopicChanges) error {
 	m := &topicspb.Settings{Topic: name, Partitions: int32(min(s.Partitions, math.MaxInt32))}
 	if k := s.Keep; k != nil {
 		m.Retention = &topicspb.Retention{AgeNs: int64(k.Age), Bytes: k.Bytes, Room: k.Room}
@@ -74,13 +74,13 @@ func (c *Client) Configure(ctx context.Context, name string, s Settings) error {
 // Close implements source.Stream.
 func (*Client) Close() error { return nil }
 
-// remote implements source.Topic for a Client.
-type remote struct {
+// remoteTopic implements source.Topic for a Client.
+type remoteTopic struct {
 	node topicspb.TopicsClient
 	name string
 }
 
-func (t remote) Info(ctx context.Context) (source.Info, error) {
+func (t remoteTopic) Info(ctx context.Context) (source.Info, error) {
 	m, err := t.node.Describe(ctx, &topicspb.TopicRequest{Topic: t.name})
 	if err != nil {
 		return source.Info{}, err
@@ -93,7 +93,7 @@ func (t remote) Info(ctx context.Context) (source.Info, error) {
 	return info, err
 }
 
-func (t remote) Evolve(ctx context.Context, schema *arrow.Schema) error {
+func (t remoteTopic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 	b, err := rows.EncodeSchema(schema)
 	if err == nil {
 		_, err = t.node.Evolve(ctx, &topicspb.Shape{Topic: t.name, Schema: b})
@@ -101,12 +101,12 @@ func (t remote) Evolve(ctx context.Context, schema *arrow.Schema) error {
 	return err
 }
 
-func (t remote) Append(ctx context.Context, partition int, rec arrow.RecordBatch, key string) (tidemill.Range, error) {
+func (t remoteTopic) Append(ctx context.Context, partition int, rec arrow.RecordBatch, key string) (tidemill.Range, error) {
 	return t.append(ctx, partition, rec, key, "")
 }
 
 // AppendWrite implements source.WriteAppender. A node of an earlier release stores the rows without w.
-func (t remote) AppendWrite(ctx context.Context, partition int, rec arrow.RecordBatch, key string, w source.Write) (tidemill.Range, error) {
+func (t remoteTopic) AppendWrite(ctx context.Context, partition int, rec arrow.RecordBatch, key string, w source.Write) (tidemill.Range, error) {
 	write, err := source.EncodeWrite(w, rec.NumRows())
 	if err != nil {
 		return tidemill.Range{}, fmt.Errorf("append to topic %q: %w", t.name, err)
@@ -114,7 +114,7 @@ func (t remote) AppendWrite(ctx context.Context, partition int, rec arrow.Record
 	return t.append(ctx, partition, rec, key, write)
 }
 
-func (t remote) append(ctx context.Context, partition int, rec arrow.RecordBatch, key, write string) (tidemill.Range, error) {
+func (t remoteTopic) append(ctx context.Context, partition int, rec arrow.RecordBatch, key, write string) (tidemill.Range, error) {
 	var b bytes.Buffer
 	w := ipc.NewWriter(&b, ipc.WithSchema(rec.Schema()))
 	if err := errors.Join(w.Write(rec), w.Close()); err != nil {
@@ -124,27 +124,29 @@ func (t remote) append(ctx context.Context, partition int, rec arrow.RecordBatch
 	return tidemill.Range{First: at.GetFirst(), Next: at.GetNext()}, err
 }
 
-func (t remote) LastKey(ctx context.Context, partition int, prefix string) (string, error) {
+func (t remoteTopic) LastKey(ctx context.Context, partition int, prefix string) (string, error) {
 	m, err := t.node.LastKey(ctx, &topicspb.KeyRequest{Topic: t.name, Partition: int32(partition), Prefix: prefix})
 	return m.GetKey(), err
 }
 
-func (t remote) denied(what string) error {
+func (t remoteTopic) adminRequiredError(what string) error {
 	return fmt.Errorf("%s of topic %q needs a certificate with the role admin: %w", what, t.name, tidemill.ErrDenied)
 }
 
-func (t remote) Grow(context.Context, int) error { return t.denied("changing the partitions") }
-
-func (t remote) Reader(context.Context, int, int64) (source.Reader, error) {
-	return nil, t.denied("reading the rows")
+func (t remoteTopic) Grow(context.Context, int) error {
+	return t.adminRequiredError("changing the partitions")
 }
 
-func (t remote) OffsetAt(context.Context, int, time.Time) (int64, error) {
-	return 0, t.denied("reading the rows")
+func (t remoteTopic) Reader(context.Context, int, int64) (source.Reader, error) {
+	return nil, t.adminRequiredError("reading the rows")
 }
 
-func (t remote) Retain(context.Context, string, tidemill.Cut) error {
-	return t.denied("changing the retention")
+func (t remoteTopic) OffsetAt(context.Context, int, time.Time) (int64, error) {
+	return 0, t.adminRequiredError("reading the rows")
 }
 
-func (remote) Close() error { return nil }
+func (t remoteTopic) Retain(context.Context, string, tidemill.Cut) error {
+	return t.adminRequiredError("changing the retention")
+}
+
+func (remoteTopic) Close() error { return nil }

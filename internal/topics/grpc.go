@@ -66,7 +66,7 @@ func (s *grpcService) Delete(ctx context.Context, m *topicspb.TopicRequest) (*to
 
 // Configure implements topicspb.TopicsServer.
 func (s *grpcService) Configure(ctx context.Context, m *topicspb.Settings) (*topicspb.Configured, error) {
-	set := Settings{Partitions: int(m.GetPartitions())}
+	set := TopicChanges{Partitions: int(m.GetPartitions())}
 	if r := m.GetRetention(); r != nil {
 		set.Keep = &source.Keep{Age: time.Duration(r.GetAgeNs()), Bytes: r.GetBytes(), Room: r.GetRoom()}
 	}
@@ -99,7 +99,7 @@ func (s *grpcService) Produce(stream grpc.BidiStreamingServer[topicspb.Rows, top
 		if err != nil {
 			return err
 		}
-		if err := put(stream.Context(), feed, m.GetRows()); err != nil {
+		if err := decodeAndAppend(stream.Context(), feed, m.GetRows()); err != nil {
 			return err
 		}
 		res := feed.Result()
@@ -109,8 +109,8 @@ func (s *grpcService) Produce(stream grpc.BidiStreamingServer[topicspb.Rows, top
 	}
 }
 
-// put decodes the Arrow IPC stream in one message, and appends its rows to the topic through feed.
-func put(ctx context.Context, feed *produce.Feed, data []byte) error {
+// decodeAndAppend decodes the Arrow IPC stream in one message, and appends its rows to the topic through feed.
+func decodeAndAppend(ctx context.Context, feed *produce.Feed, data []byte) error {
 	r, err := rows.NewStreamReader(bytes.NewReader(data), maxBytes, nil)
 	if err != nil {
 		return tidemill.Invalid("the rows are not an Arrow IPC stream: %v", "write a schema and record batches", err)

@@ -32,19 +32,19 @@ const (
 // Appender appends the rows of HTTP requests to topics. It is safe for concurrent use.
 type Appender struct {
 	stream   source.Stream
-	bodies   *rpc.Bodies
+	bodies   *rpc.RequestMemory
 	handling chan struct{} // semaphore with one element per request being handled
 	decoding chan struct{} // semaphore with one element per large body being decoded
 }
 
 // NewAppender returns an Appender that counts the memory of its requests in bodies.
-func NewAppender(stream source.Stream, bodies *rpc.Bodies) *Appender {
+func NewAppender(stream source.Stream, bodies *rpc.RequestMemory) *Appender {
 	n := runtime.GOMAXPROCS(0)
 	return &Appender{stream: stream, bodies: bodies, handling: make(chan struct{}, appendsPerProcessor*n), decoding: make(chan struct{}, n)}
 }
 
-// Appended is the response to an append.
-type Appended struct {
+// AppendResponse is the response to an append.
+type AppendResponse struct {
 	Topic   string   `json:"topic"`
 	Rows    int64    `json:"rows"`    // number of rows appended by this request
 	Skipped int64    `json:"skipped"` // number of rows that an earlier request with the same idempotency key had stored
@@ -53,8 +53,8 @@ type Appended struct {
 
 // Append adds the rows in the body of r to a topic, and returns when they are durable. The caller has authorized the request, and
 // writes the response.
-func (a *Appender) Append(w http.ResponseWriter, r *http.Request, topic string) (Appended, error) {
-	out := Appended{Topic: topic}
+func (a *Appender) Append(w http.ResponseWriter, r *http.Request, topic string) (AppendResponse, error) {
+	out := AppendResponse{Topic: topic}
 	cfg := produce.Config{Topic: topic, Timeout: streamTimeout, Warn: func(_, what string) { out.Notices = append(out.Notices, what) }}
 	key, err := idempotencyKey(r.Header)
 	if err := cmp.Or(err, source.CheckName("topic", topic), readParameters(r.URL.RawQuery, &cfg)); err != nil {
@@ -131,7 +131,7 @@ func readParameters(query string, cfg *produce.Config) error {
 			cfg.Partitions, err = strconv.Atoi(v)
 			ok = ok && err == nil && cfg.Partitions > 0
 		case "dates":
-			cfg.Read.Dates = file.Order(v)
+			cfg.Read.Dates = file.DateOrder(v)
 		case "decimal":
 			if ok = ok && len(v) == 1; ok {
 				cfg.Read.Decimal = v[0]

@@ -20,7 +20,7 @@ import (
 )
 
 // post sends a body to topic t. header holds alternating names and values.
-func post(a *Appender, query, body string, header ...string) (Appended, error) {
+func post(a *Appender, query, body string, header ...string) (AppendResponse, error) {
 	r := httptest.NewRequest(http.MethodPost, "/?"+query, strings.NewReader(body))
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Add(header[i], header[i+1])
@@ -108,7 +108,7 @@ func TestRefusedBodies(t *testing.T) {
 	if res, err := post(a, "", "[ ]"); err != nil || res.Rows != 0 {
 		t.Errorf("an empty list: %+v, %v", res, err)
 	}
-	if all, _ := s.Topics(t.Context()); len(all) > 0 || bodies.Held() != 0 {
-		t.Errorf("topics %v, and %d bytes are held", all, bodies.Held())
+	if all, _ := s.Topics(t.Context()); len(all) > 0 || bodies.BytesInUse() != 0 {
+		t.Errorf("topics %v, and %d bytes are held", all, bodies.BytesInUse())
 	}
 }

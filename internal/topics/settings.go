@@ -8,18 +8,18 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// Settings are changes to a topic.
-type Settings struct {
+// TopicChanges are changes to a topic.
+type TopicChanges struct {
 	Partitions int          // new number of partitions; 0 leaves it unchanged
 	Keep       *source.Keep // new retention limits; nil leaves them unchanged
 }
 
 // Apply makes the changes to a topic of stream.
-func (s Settings) Apply(ctx context.Context, stream source.Stream, topic string) error {
+func (s TopicChanges) Apply(ctx context.Context, stream source.Stream, topic string) error {
 	if err := source.CheckName("topic", topic); err != nil {
 		return err
 	}
-	keeper, ok := stream.(source.Keeper)
+	keeper, ok := stream.(source.RetentionStream)
 	switch {
 	case s.Keep == nil:
 	case !ok:

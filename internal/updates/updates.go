@@ -30,11 +30,11 @@ const (
 	maxCandidates = 16
 )
 
-// A Sample calls f with rows of a job's topic, each partition in its order. most limits their number.
-type Sample func(most int64, f func(arrow.RecordBatch)) error
+// A SampleFunc calls f with rows of a job's topic, each partition in its order. most limits their number.
+type SampleFunc func(most int64, f func(arrow.RecordBatch)) error
 
 // OfTopic returns the Sample of a topic's first rows.
-func OfTopic(ctx context.Context, topic source.Topic, info source.Info) Sample {
+func OfTopic(ctx context.Context, topic source.Topic, info source.Info) SampleFunc {
 	return func(most int64, f func(arrow.RecordBatch)) error {
 		if most <= glanceRows {
 			return source.Sample(ctx, topic, info, most, func(_ int, rows arrow.RecordBatch) { f(rows) })
@@ -54,24 +54,24 @@ func OfTopic(ctx context.Context, topic source.Topic, info source.Info) Sample {
 
 // Infer returns the updates settings for a job that states none, and a note for its author. The settings are zero if
 // no update brings a label.
-func Infer(s *tidemill.Spec, schema *arrow.Schema, sample Sample) (tidemill.UpdateSpec, string, error) {
+func Infer(s *tidemill.Spec, schema *arrow.Schema, sample SampleFunc) (tidemill.UpdateSpec, string, error) {
 	var none tidemill.UpdateSpec
 	t := newTopic(s, schema)
 	if t == nil {
 		return none, "", nil
 	}
-	if err := t.read(sample, glanceRows); err != nil {
+	if err := t.resample(sample, glanceRows); err != nil {
 		return none, "", err
 	}
-	if !t.changes && 10*t.count(func(r *record) bool { return !r.labelled }) <= len(t.records) {
+	if !t.changes && 10*t.count(func(r *sampledRow) bool { return !r.labelled }) <= len(t.records) {
 		return none, "", nil
 	}
-	if err := t.read(sample, int64(min(sampleRows, max(2*glanceRows, sampleCells/schema.NumFields())))); err != nil {
+	if err := t.resample(sample, int64(min(sampleRows, max(2*glanceRows, sampleCells/schema.NumFields())))); err != nil {
 		return none, "", err
 	}
 	id, pairs := t.findID()
 	kept := t.firstConditions(pairs)
-	unlabelled := s.Label.Missing == tidemill.MissingSkip && (len(t.records) < minEvidence || t.count(func(r *record) bool { return !r.labelled }) >= minEvidence)
+	unlabelled := s.Label.Missing == tidemill.MissingSkip && (len(t.records) < minEvidence || t.count(func(r *sampledRow) bool { return !r.labelled }) >= minEvidence)
 	switch {
 	case len(pairs) < minEvidence && !t.changes, len(kept) == len(t.conditions) && !unlabelled && len(pairs) < minEvidence:
 		return none, "", nil
@@ -87,47 +87,47 @@ func Infer(s *tidemill.Spec, schema *arrow.Schema, sample Sample) (tidemill.Upda
 	return u, note, nil
 }
 
-// topic is a sample of a job's topic.
-type topic struct {
+// topicSample is a sample of a job's topic.
+type topicSample struct {
 	spec       *tidemill.Spec
 	changes    bool // whether the records are known to be change records
-	conditions []condition
+	conditions []whereOperand
 	candidates []string // columns that may identify a row
 	inputs     []string // columns that an update must leave unchanged, unless the records are change records
-	label      *expr.Maker
-	records    []record
+	label      *expr.ColumnEvaluator
+	records    []sampledRow
 }
 
-// condition is one operand of the ANDs in the job's where.
-type condition struct {
+// whereOperand is one operand of the ANDs in the job's where.
+type whereOperand struct {
 	text     string
-	maker    *expr.Maker
+	maker    *expr.ColumnEvaluator
 	ofUpdate bool // whether it reads the label or the envelope of a change record
 }
 
-// record describes one sampled row.
-type record struct {
+// sampledRow describes one sampled row.
+type sampledRow struct {
 	ids      []uint64 // hash of each candidate's value; 0 for null
 	inputs   uint64   // hash of the time and the inputs
 	fails    uint64   // bit i is set if condition i is not true
 	labelled bool
 }
 
-func (r *record) trains() bool { return r.labelled && r.fails == 0 }
+func (r *sampledRow) isTrainable() bool { return r.labelled && r.fails == 0 }
 
 // maxConditions is the number of bits in record.fails.
 const maxConditions = 64
 
 // newTopic returns an empty sample, or nil if the job's columns do not fit the schema.
-func newTopic(s *tidemill.Spec, schema *arrow.Schema) *topic {
-	all, err := expr.Of(s, schema)
+func newTopic(s *tidemill.Spec, schema *arrow.Schema) *topicSample {
+	all, err := expr.CompileSpec(s, schema)
 	if err != nil || !all.Schema(schema).HasField(s.Label.Column) {
 		return nil
 	}
-	t := &topic{spec: s, label: all.NewMaker(), changes: s.Stream.Kafka != nil && s.Stream.Kafka.Updates == tidemill.ChangeKeep}
+	t := &topicSample{spec: s, label: all.NewMaker(), changes: s.Stream.Kafka != nil && s.Stream.Kafka.Updates == tidemill.ChangeKeep}
 	labels := windowed.LabelSources(s)
-	for _, n := range operands(s) {
-		c := condition{text: n.String()}
+	for _, n := range whereOperands(s) {
+		c := whereOperand{text: n.String()}
 		if n.Op == expr.OpOr {
 			c.text = "(" + c.text + ")"
 		}
@@ -136,7 +136,7 @@ func newTopic(s *tidemill.Spec, schema *arrow.Schema) *topic {
 			t.changes = t.changes || envelope
 			c.ofUpdate = c.ofUpdate || envelope || slices.Contains(labels, name)
 		}
-		c.maker = expr.Sound(&tidemill.Spec{Stream: s.Stream, Where: c.text, Rules: s.Rules}, schema).NewMaker()
+		c.maker = expr.CompileValid(&tidemill.Spec{Stream: s.Stream, Where: c.text, Rules: s.Rules}, schema).NewMaker()
 		t.conditions = append(t.conditions, c)
 	}
 	if len(t.conditions) > maxConditions {
@@ -147,16 +147,16 @@ func newTopic(s *tidemill.Spec, schema *arrow.Schema) *topic {
 		read = append(read, s.Features[i].Column)
 	}
 	for _, m := range windowed.Columns(s) {
-		read = slices.Concat(read, expr.Names(m.Expr), windowed.Reads(s, &m, schema))
+		read = slices.Concat(read, expr.ReferencedColumns(m.Expr), windowed.InputColumns(s, &m, schema))
 	}
 	for _, f := range schema.Fields() {
 		if slices.Contains(labels, f.Name) || strings.HasPrefix(f.Name, "before.") || !feature.Keyed(f.Type) {
 			continue
 		}
-		if s.Features == nil && !slices.Contains(expr.Names(s.Where), f.Name) || slices.Contains(read, f.Name) {
+		if s.Features == nil && !slices.Contains(expr.ReferencedColumns(s.Where), f.Name) || slices.Contains(read, f.Name) {
 			t.inputs = append(t.inputs, f.Name)
 		}
-		if f.Name != s.Time.Column && f.Name != s.Dedup.Column && (feature.Text(f.Type) || arrow.IsInteger(f.Type.ID())) {
+		if f.Name != s.Time.Column && f.Name != s.Dedup.Column && (feature.IsText(f.Type) || arrow.IsInteger(f.Type.ID())) {
 			t.candidates = append(t.candidates, f.Name)
 		}
 	}
@@ -165,8 +165,8 @@ func newTopic(s *tidemill.Spec, schema *arrow.Schema) *topic {
 	return t
 }
 
-// operands returns the operands of the ANDs at the top of the job's where.
-func operands(s *tidemill.Spec) (all []*expr.Node) {
+// whereOperands returns the operands of the ANDs at the top of the job's where.
+func whereOperands(s *tidemill.Spec) (all []*expr.Node) {
 	n, err := expr.Parse(s.Where, s.Stream.Topic)
 	if s.Where == "" || err != nil {
 		return nil
@@ -193,16 +193,16 @@ func idRank(name string) int {
 	return 0
 }
 
-// read replaces the sample.
-func (t *topic) read(sample Sample, most int64) error {
+// resample replaces the sample.
+func (t *topicSample) resample(sample SampleFunc, most int64) error {
 	var failed error
 	t.records = nil
 	err := sample(most, func(rows arrow.RecordBatch) { failed = cmp.Or(failed, t.add(rows)) })
 	return cmp.Or(err, failed)
 }
 
-func (t *topic) add(batch arrow.RecordBatch) error {
-	view, err := t.label.View(batch)
+func (t *topicSample) add(batch arrow.RecordBatch) error {
+	view, err := t.label.WithComputedColumns(batch)
 	if err != nil {
 		return err
 	}
@@ -211,12 +211,12 @@ func (t *topic) add(batch arrow.RecordBatch) error {
 	}
 	label := rows.EmptyAsNull(column(view, t.spec.Label.Column))
 	defer label.Release()
-	records := make([]record, batch.NumRows())
+	records := make([]sampledRow, batch.NumRows())
 	for i := range records {
 		records[i].labelled = label.IsValid(i)
 	}
 	for k, c := range t.conditions {
-		for _, bad := range feature.ExcludedBy(c.maker, nil, batch) {
+		for _, bad := range feature.AppendExcludedRows(c.maker, nil, batch) {
 			records[bad.Row].fails |= 1 << k
 		}
 	}
@@ -240,7 +240,7 @@ func (t *topic) add(batch arrow.RecordBatch) error {
 	return nil
 }
 
-func (t *topic) count(f func(*record) bool) (n int) {
+func (t *topicSample) count(f func(*sampledRow) bool) (n int) {
 	for i := range t.records {
 		if f(&t.records[i]) {
 			n++
@@ -251,9 +251,9 @@ func (t *topic) count(f func(*record) bool) (n int) {
 
 // findID returns the column that identifies a row, or "". It also returns the first records of the rows that a later
 // record makes trainable.
-func (t *topic) findID() (id string, firsts []*record) {
+func (t *topicSample) findID() (id string, firsts []*sampledRow) {
 	for k, name := range t.candidates {
-		pairs, unique := t.pairsBy(k)
+		pairs, unique := t.findUpdatedRows(k)
 		named := t.changes && id == "" && idRank(name) > 0
 		if unique && (named || len(pairs) >= minEvidence && len(pairs) > 2*len(firsts)) {
 			id, firsts = name, pairs
@@ -262,10 +262,10 @@ func (t *topic) findID() (id string, firsts []*record) {
 	return id, firsts
 }
 
-// pairsBy returns the first record of each row that a later record makes trainable, if candidate k is the id. It also
+// findUpdatedRows returns the first record of each row that a later record makes trainable, if candidate k is the id. It also
 // reports whether nearly all trainable records have ids of their own.
-func (t *topic) pairsBy(k int) (firsts []*record, unique bool) {
-	first, trained, repeated := map[uint64]*record{}, map[uint64]bool{}, 0
+func (t *topicSample) findUpdatedRows(k int) (firsts []*sampledRow, unique bool) {
+	first, trained, repeated := map[uint64]*sampledRow{}, map[uint64]bool{}, 0
 	for i := range t.records {
 		r := &t.records[i]
 		id := r.ids[k]
@@ -274,7 +274,7 @@ func (t *topic) pairsBy(k int) (firsts []*record, unique bool) {
 			first[id] = r
 		}
 		switch {
-		case !r.trains():
+		case !r.isTrainable():
 		case id == 0 || trained[id]:
 			repeated++
 		default:
@@ -290,17 +290,17 @@ func (t *topic) pairsBy(k int) (firsts []*record, unique bool) {
 
 // firstConditions returns the conditions that say which rows count, as opposed to those that select a row's update.
 // firsts are the first records of rows that were trained on later.
-func (t *topic) firstConditions(firsts []*record) (kept []string) {
-	unlabelled := t.count(func(r *record) bool { return !r.labelled })
+func (t *topicSample) firstConditions(firsts []*sampledRow) (kept []string) {
+	unlabelled := t.count(func(r *sampledRow) bool { return !r.labelled })
 	for k, c := range t.conditions {
-		fails := func(r *record) bool { return r.fails>>k&1 == 1 }
+		fails := func(r *sampledRow) bool { return r.fails>>k&1 == 1 }
 		failed := 0
 		for _, r := range firsts {
 			if fails(r) {
 				failed++
 			}
 		}
-		needsLabel := unlabelled >= minEvidence && t.count(func(r *record) bool { return !r.labelled && fails(r) }) == unlabelled
+		needsLabel := unlabelled >= minEvidence && t.count(func(r *sampledRow) bool { return !r.labelled && fails(r) }) == unlabelled
 		if !c.ofUpdate && !needsLabel && 2*failed <= len(firsts) {
 			kept = append(kept, c.text)
 		}

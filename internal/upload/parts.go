@@ -29,10 +29,10 @@ type Status struct {
 // is acknowledged again.
 type partialUploads struct {
 	mu   sync.Mutex
-	open []*incoming // unfinished uploads, oldest first
+	open []*partialUpload // unfinished uploads, oldest first
 }
 
-type incoming struct {
+type partialUpload struct {
 	graph string
 	parts int
 	next  int
@@ -57,7 +57,7 @@ func (u *partialUploads) add(graph string, part, parts int, data []byte) (next i
 		if len(u.open) == maxUploads {
 			u.open = append(u.open[:0], u.open[1:]...)
 		}
-		u.open = append(u.open, &incoming{graph: graph, parts: parts})
+		u.open = append(u.open, &partialUpload{graph: graph, parts: parts})
 		at = len(u.open) - 1
 	}
 	o := u.open[at]
@@ -77,7 +77,7 @@ func (u *partialUploads) add(graph string, part, parts int, data []byte) (next i
 
 // Part receives one part of a graph file. If args has no part, it only reports whether the store has the file. After
 // the last part, the file is verified and stored.
-func (d *Desk) Part(ctx context.Context, args map[string]string) (Status, error) {
+func (d *Receiver) Part(ctx context.Context, args map[string]string) (Status, error) {
 	st := Status{Graph: args["graph"]}
 	has, err := d.Has(ctx, st.Graph)
 	if err != nil || has || args["part"] == "" {
@@ -98,19 +98,19 @@ func (d *Desk) Part(ctx context.Context, args map[string]string) (Status, error)
 	if err != nil || whole == nil {
 		return st, err
 	}
-	if err := d.store(ctx, st.Graph, args["file"], whole); err != nil {
+	if err := d.verifyAndStore(ctx, st.Graph, args["file"], whole); err != nil {
 		return st, err
 	}
 	st.Done = true
 	return st, nil
 }
 
-// Caller sends a command and decodes its answer.
-type Caller func(ctx context.Context, verb string, args map[string]string, answer any) error
+// CommandSender sends a command and decodes its answer.
+type CommandSender func(ctx context.Context, verb string, args map[string]string, answer any) error
 
 // Send uploads a graph file to a trainer, unless the store already has it. It returns the file's SHA-256, by which a
 // submission refers to it. file is the name to use in error messages.
-func Send(ctx context.Context, do Caller, data []byte, file string) (graph string, err error) {
+func Send(ctx context.Context, do CommandSender, data []byte, file string) (graph string, err error) {
 	if len(data) > graphfile.MaxBytes {
 		return "", &tidemill.InputError{Place: tidemill.Place{File: file}, What: fmt.Sprintf("the graph file is too large: %d bytes", len(data)), Remedy: fmt.Sprintf("the limit is %d bytes", graphfile.MaxBytes)}
 	}

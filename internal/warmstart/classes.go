@@ -50,7 +50,7 @@ func (p *Plan) addClasses() {
 		p.add(Refused, "label", "the classes %q are new, and edition %d cannot add classes; write rules: %d", added, b.Rules, edition.GrowingClasses.Since())
 	case a.Architecture.Kind == tidemill.Graph || b.Architecture.Kind == tidemill.Graph:
 		p.add(Refused, "label", "the classes %q are new, and a graph has a fixed number of outputs; train it from the start", added)
-	case p.from.Solves() && a.Label.Delay.IsZero() != b.Label.Delay.IsZero():
+	case p.from.EngineOwnsState() && a.Label.Delay.IsZero() != b.Label.Delay.IsZero():
 		p.add(Refused, "label", "architecture auto cannot add classes while it gains or loses label.delay; change one, and then the other")
 	default:
 		p.oldClasses = len(a.Label.Classes)
@@ -58,15 +58,15 @@ func (p *Plan) addClasses() {
 	}
 }
 
-// scales reports whether a size has grown in exact proportion to the number of classes. The arguments are the old and
+// scalesWithClasses reports whether a size has grown in exact proportion to the number of classes. The arguments are the old and
 // the new size. It returns false if no classes were added.
-func (p *Plan) scales(was, now int) bool {
+func (p *Plan) scalesWithClasses(was, now int) bool {
 	return p.oldClasses > 0 && was*len(p.to.Spec.Label.Classes) == now*p.oldClasses
 }
 
-// placesOf maps each position in a row of an old table to its position in a row of the new table. It returns nil if the
+// rowPositionMap maps each position in a row of an old table to its position in a row of the new table. It returns nil if the
 // rows do not grow with the classes, or if they also differ in another way.
-func (p *Plan) placesOf(table int) []int {
+func (p *Plan) rowPositionMap(table int) []int {
 	old, now := &p.from.Layout.Tables[table], &p.to.Layout.Tables[p.tables[table]]
 	if p.oldClasses == 0 || old.Lasts > 0 {
 		return nil
@@ -75,10 +75,10 @@ func (p *Plan) placesOf(table int) []int {
 		return adder.Places(p.tables[table], p.oldClasses)
 	}
 	plan, err := engine.NewPlan(p.to.Spec, p.to.Plan.Shape())
-	if err != nil || !p.scales(old.Dim, now.Dim) {
+	if err != nil || !p.scalesWithClasses(old.Dim, now.Dim) {
 		return nil
 	}
-	places := identity(old.Dim, old.Dim)
+	places := identityMap(old.Dim, old.Dim)
 	switch {
 	case plan.Wide != nil && plan.Wide.Table == p.tables[table]:
 	case plan.FM != nil && plan.FM.Table == p.tables[table]: // a row has one weight per class, followed by each class's factors
@@ -99,8 +99,8 @@ func (p *Plan) hasClasses(t int, old []int) bool {
 	if p.oldClasses == 0 || len(old) != len(now) {
 		return false
 	}
-	if p.to.Solves() {
-		return p.scales(old[0], now[0]) && slices.Equal(old[1:], now[1:])
+	if p.to.EngineOwnsState() {
+		return p.scalesWithClasses(old[0], now[0]) && slices.Equal(old[1:], now[1:])
 	}
 	plan, err := engine.NewPlan(p.to.Spec, p.to.Plan.Shape())
 	if err != nil {
@@ -114,11 +114,11 @@ func (p *Plan) hasClasses(t int, old []int) bool {
 		byInput = t == plan.FM.Dense || t == plan.FM.DenseFactors
 	}
 	byInput = byInput || plan.Cross != nil && t == plan.Cross.Head
-	return p.scales(old[len(old)-1], now[len(now)-1]) && (byInput || t == plan.Bias || plan.Deep != nil && t == plan.Deep.Head && old[0] == now[0])
+	return p.scalesWithClasses(old[len(old)-1], now[len(now)-1]) && (byInput || t == plan.Bias || plan.Deep != nil && t == plan.Deep.Head && old[0] == now[0])
 }
 
-// identity returns a slice of length n with out[i] = i for i < known, and -1 in the remaining positions.
-func identity(known, n int) []int {
+// identityMap returns a slice of length n with out[i] = i for i < known, and -1 in the remaining positions.
+func identityMap(known, n int) []int {
 	out := slices.Repeat([]int{-1}, n)
 	for i := range known {
 		out[i] = i
@@ -126,9 +126,9 @@ func identity(known, n int) []int {
 	return out
 }
 
-// widen extends a row of an old table with initial values for the new classes, and returns the extended layout and row.
+// widenForNewClasses extends a row of an old table with initial values for the new classes, and returns the extended layout and row.
 // The next call reuses the row's memory.
-func (c *converter) widen(table int, id uint64, row []float32) (snapshot.TableLayout, []float32) {
+func (c *converter) widenForNewClasses(table int, id uint64, row []float32) (snapshot.TableLayout, []float32) {
 	old, now, rule := c.p.from.Layout.Tables[table], &c.p.to.Layout.Tables[c.p.tables[table]], c.p.from.Sparse[table]
 	wide := old
 	wide.Dim, wide.State = now.Dim, rule.StateLen(now.Dim)
@@ -140,7 +140,7 @@ func (c *converter) widen(table int, id uint64, row []float32) (snapshot.TableLa
 			dst[at] = src[i]
 		}
 	}
-	w, state, was := wide.Weight(out), wide.StateOf(out), old.StateOf(row)
+	w, state, was := wide.Weight(out), wide.OptimizerState(out), old.OptimizerState(row)
 	now.Init.Fill(w, c.p.to.Spec.Seed, tidemill.Hash(now.Name), id, 0)
 	spread(w, old.Weight(row))
 	rule.Init(state, w)
@@ -150,19 +150,19 @@ func (c *converter) widen(table int, id uint64, row []float32) (snapshot.TableLa
 	}
 	copy(state[groups*wide.Dim:], was[groups*old.Dim:])
 	if old.Average {
-		copy(wide.AverageOf(out), w)
-		spread(wide.AverageOf(out), old.AverageOf(row))
-		wide.PutAt(out, old.At(row))
+		copy(wide.AveragedWeights(out), w)
+		spread(wide.AveragedWeights(out), old.AveragedWeights(row))
+		wide.SetAveragedAt(out, old.AveragedAt(row))
 	}
 	if old.Uses {
-		wide.PutUses(out, old.UsesOf(row))
+		wide.PutUses(out, old.UsageBits(row))
 	}
 	return wide, out
 }
 
 // learnedWithClasses returns the engine's learned state, extended for the new classes. If the snapshot has the engine's
 // short-term state (snapshot.AuxRecent), it stores the converted form of that state in aux.
-func (c *converter) learnedWithClasses(adder engine.ClassAdder, aux map[string][]byte) (engine.Learned, error) {
+func (c *converter) learnedWithClasses(adder engine.ClassAdder, aux map[string][]byte) (engine.LearnedState, error) {
 	recent := c.aux[snapshot.AuxRecent]
 	state, err := adder.AddClasses(c.aux[snapshot.AuxTransforms], recent, c.p.oldClasses)
 	if err == nil && len(recent) > 0 {

@@ -100,15 +100,15 @@ type tensorMove struct {
 // New compares the snapshot with the new job and returns the plan for the warm start.
 func New(from Source, to Target) *Plan {
 	p := &Plan{from: from.Model, to: to.Model, topic: to.Topic, identity: to.Identity, same: map[string]bool{}, places: map[int][]int{}}
-	p.position(from, to)
-	p.label()
-	p.features(from.Retired)
-	p.learners()
+	p.planStartPosition(from, to)
+	p.checkSameLabel()
+	p.planFeatures(from.Retired)
+	p.planEngineState()
 	p.planWindows(from, to)
 	p.layoutTables()
 	p.layoutTensors()
-	p.optimizers()
-	p.averages()
+	p.planOptimizerState()
+	p.planAveragedWeights()
 	p.planMetrics()
 	order := map[string]int{Refused: 0, Dropped: 1, Initialised: 2, Carried: 3}
 	slices.SortStableFunc(p.Items, func(a, b Item) int { return order[a.Action] - order[b.Action] })
@@ -121,11 +121,11 @@ func (p *Plan) Begin() tidemill.Cut { return p.begin.Clone() }
 // SameStream reports whether the new job continues reading the old job's stream.
 func (p *Plan) SameStream() bool { return p.sameStream }
 
-// Retired returns the features that the new spec lacks, but whose rows may remain in the tables.
-func (p *Plan) Retired() []snapshot.RetiredFeature { return slices.Clone(p.retired) }
+// RetiredFeatures returns the features that the new spec lacks, but whose rows may remain in the tables.
+func (p *Plan) RetiredFeatures() []snapshot.RetiredFeature { return slices.Clone(p.retired) }
 
-// With returns the items that have the given action.
-func (p *Plan) With(action string) []Item {
+// ItemsWithAction returns the items that have the given action.
+func (p *Plan) ItemsWithAction(action string) []Item {
 	var out []Item
 	for _, i := range p.Items {
 		if i.Action == action {
@@ -136,12 +136,12 @@ func (p *Plan) With(action string) []Item {
 }
 
 // Losses returns the items that the user must confirm: discarded learned state, and rows that will never be trained on.
-func (p *Plan) Losses() []Item { return p.With(Dropped) }
+func (p *Plan) Losses() []Item { return p.ItemsWithAction(Dropped) }
 
 // Err returns an error that wraps tidemill.ErrInvalid and lists the refused items, or nil if there are none.
 func (p *Plan) Err() error {
 	var lines []string
-	for _, i := range p.With(Refused) {
+	for _, i := range p.ItemsWithAction(Refused) {
 		lines = append(lines, i.What+": "+i.Why)
 	}
 	if len(lines) == 0 {
@@ -154,13 +154,13 @@ func (p *Plan) add(action, what, why string, args ...any) {
 	p.Items = append(p.Items, Item{What: what, Action: action, Why: fmt.Sprintf(why, args...)})
 }
 
-// lose adds an item to the plan that tells the user that some learned state is discarded.
-func (p *Plan) lose(what, why string, args ...any) {
+// addDiscardedItem adds an item to the plan that tells the user that some learned state is discarded.
+func (p *Plan) addDiscardedItem(what, why string, args ...any) {
 	p.Items = append(p.Items, Item{What: what, Action: Dropped, Trained: true, Why: fmt.Sprintf(why, args...)})
 }
 
-// position decides where the new job begins to read.
-func (p *Plan) position(from Source, to Target) {
+// planStartPosition decides where the new job begins to read.
+func (p *Plan) planStartPosition(from Source, to Target) {
 	const what = "position"
 	p.sameStream = from.Topic == to.Topic && from.Identity == to.Identity
 	if !p.sameStream {
@@ -208,8 +208,8 @@ func (p *Plan) position(from Source, to Target) {
 	p.add(Carried, what, "training resumes at offsets %v", []int64(p.begin))
 }
 
-// label compares the labels of the old and the new job, to check that both predict the same target.
-func (p *Plan) label() {
+// checkSameLabel compares the labels of the old and the new job, to check that both predict the same target.
+func (p *Plan) checkSameLabel() {
 	const what = "label"
 	a, b := p.from.Spec, p.to.Spec
 	const remedy = "a different target needs a new model: train it from the start"
@@ -241,7 +241,7 @@ func (p *Plan) label() {
 		p.add(Refused, what, "its column was %s and is %s; %s", a.Label.Column, b.Label.Column, remedy)
 	case a.Label.Offset != b.Label.Offset:
 		p.add(Refused, what, "its offset was %v and is %v; keep label.offset as it was", a.Label.Offset, b.Label.Offset)
-	case widened(a.Label, b.Label):
+	case acceptsMoreLabels(a.Label, b.Label):
 		p.add(Carried, what, "it now accepts values that were bad rows before")
 	case classOf(a.Label) != classOf(b.Label):
 		p.add(Refused, what, "other values are positive; %s", remedy)
@@ -254,9 +254,9 @@ func (p *Plan) label() {
 	}
 }
 
-// widened reports whether the label spec b accepts values that the spec a rejected as bad rows, while all other values
+// acceptsMoreLabels reports whether the label spec b accepts values that the spec a rejected as bad rows, while all other values
 // keep their meaning.
-func widened(a, b tidemill.LabelSpec) bool {
+func acceptsMoreLabels(a, b tidemill.LabelSpec) bool {
 	holds := func(all, some []string) bool {
 		return !slices.ContainsFunc(some, func(v string) bool { return !slices.Contains(all, v) })
 	}
@@ -266,14 +266,14 @@ func widened(a, b tidemill.LabelSpec) bool {
 		len(b.Positive)+len(b.Negative) > len(a.Positive)+len(a.Negative)
 }
 
-// features decides whether each feature's learned state is carried over, by comparing the feature's meaning in the two
+// planFeatures decides whether each feature's learned state is carried over, by comparing the feature's meaning in the two
 // specs.
-func (p *Plan) features(retired []snapshot.RetiredFeature) {
-	was, err := feature.Senses(p.from.Spec, windowed.Extend(p.from.Spec, p.from.Schema))
+func (p *Plan) planFeatures(retired []snapshot.RetiredFeature) {
+	was, err := feature.Meanings(p.from.Spec, windowed.ExtendSchema(p.from.Spec, p.from.Schema))
 	if err == nil {
-		var now []feature.Sense
-		if now, err = feature.Senses(p.to.Spec, windowed.Extend(p.to.Spec, p.to.Schema)); err == nil {
-			p.compare(was, now, retired)
+		var now []feature.Meaning
+		if now, err = feature.Meanings(p.to.Spec, windowed.ExtendSchema(p.to.Spec, p.to.Schema)); err == nil {
+			p.compareFeatures(was, now, retired)
 			p.planScoreColumns()
 		}
 	}
@@ -285,8 +285,8 @@ func (p *Plan) features(retired []snapshot.RetiredFeature) {
 // planScoreColumns adds an item for each computed column whose model file has changed. A score has the same meaning
 // whichever model computes it, so its weights are kept.
 func (p *Plan) planScoreColumns() {
-	was := expr.FilesOf(p.from.Spec)
-	now := expr.FilesOf(p.to.Spec)
+	was := expr.FileHashesByColumn(p.from.Spec)
+	now := expr.FileHashesByColumn(p.to.Spec)
 	for _, name := range slices.Sorted(maps.Keys(now)) {
 		if old, ok := was[name]; ok && !slices.Equal(old, now[name]) {
 			p.add(Carried, "column "+name, "its scores now come from a different model file")
@@ -294,8 +294,8 @@ func (p *Plan) planScoreColumns() {
 	}
 }
 
-func (p *Plan) compare(was, now []feature.Sense, retired []snapshot.RetiredFeature) {
-	find := func(list []feature.Sense, name string) *feature.Sense {
+func (p *Plan) compareFeatures(was, now []feature.Meaning, retired []snapshot.RetiredFeature) {
+	find := func(list []feature.Meaning, name string) *feature.Meaning {
 		for i := range list {
 			if list[i].Name == name {
 				return &list[i]
@@ -314,20 +314,20 @@ func (p *Plan) compare(was, now []feature.Sense, retired []snapshot.RetiredFeatu
 				p.add(Initialised, what, "the snapshot lacks it")
 				continue
 			}
-			if d := feature.RetiredSense(f.Name, retired[k].Means).Differs(*f); d != "" {
+			if d := feature.RetiredSense(f.Name, retired[k].Means).DescribeDifference(*f); d != "" {
 				p.add(Refused, what, "an earlier spec had a feature of this name, whose rows are still in the tables: %s; %s", d, rename)
 				continue
 			}
 			p.add(Carried, what, "an earlier spec had it, and its rows are still there")
 			continue
 		}
-		if d := old.Differs(*f); d != "" {
+		if d := old.DescribeDifference(*f); d != "" {
 			p.add(Refused, what, "%s; %s", d, rename)
 			continue
 		}
 		if old.Window != f.Window {
 			p.add(Carried, what, "it was a %s and is a %s; its weights are kept", old.Window, f.Window)
-			if f.Learns != "" && !p.from.Solves() {
+			if f.Learns != "" && !p.from.EngineOwnsState() {
 				p.add(Initialised, "transform of "+f.Name, "%s", f.Learns)
 			}
 			continue
@@ -344,7 +344,7 @@ func (p *Plan) compare(was, now []feature.Sense, retired []snapshot.RetiredFeatu
 			p.add(Carried, "transform of "+f.Name, "%s", f.Learns)
 		default:
 			if old.Learns != "" {
-				p.lose("transform of "+f.Name, "it learned %s", old.Learns)
+				p.addDiscardedItem("transform of "+f.Name, "it learned %s", old.Learns)
 			}
 			if f.Learns != "" {
 				p.add(Initialised, "transform of "+f.Name, "%s", f.Learns)
@@ -356,10 +356,10 @@ func (p *Plan) compare(was, now []feature.Sense, retired []snapshot.RetiredFeatu
 			continue
 		}
 		if f.Dense {
-			p.lose("feature "+f.Name, "it is not in the new spec, so its weights are discarded")
+			p.addDiscardedItem("feature "+f.Name, "it is not in the new spec, so its weights are discarded")
 			continue
 		}
-		p.lose("feature "+f.Name, "it is not in the new spec; its rows stay in the tables, unused")
+		p.addDiscardedItem("feature "+f.Name, "it is not in the new spec; its rows stay in the tables, unused")
 		p.retired = append(p.retired, snapshot.RetiredFeature{Name: f.Name, Means: slices.Clone(f.Means)})
 	}
 	for _, r := range retired {
@@ -369,9 +369,9 @@ func (p *Plan) compare(was, now []feature.Sense, retired []snapshot.RetiredFeatu
 	}
 }
 
-// learners decides whether the engine's learned state other than parameters is carried over.
-func (p *Plan) learners() {
-	if !p.from.Solves() || !p.to.Solves() {
+// planEngineState decides whether the engine's learned state other than parameters is carried over.
+func (p *Plan) planEngineState() {
+	if !p.from.EngineOwnsState() || !p.to.EngineOwnsState() {
 		return
 	}
 	const what = "learned column state"
@@ -379,10 +379,10 @@ func (p *Plan) learners() {
 	if !slices.Equal(a.DenseNames, b.DenseNames) || !slices.Equal(a.FieldNames, b.FieldNames) {
 		was, now := append(slices.Clone(a.DenseNames), a.FieldNames...), append(slices.Clone(b.DenseNames), b.FieldNames...)
 		var differ []string
-		if gone := absent(was, now); len(gone) > 0 {
+		if gone := setDifference(was, now); len(gone) > 0 {
 			differ = append(differ, "lacks "+strings.Join(gone, ", "))
 		}
-		if more := absent(now, was); len(more) > 0 {
+		if more := setDifference(now, was); len(more) > 0 {
 			differ = append(differ, "adds "+strings.Join(more, ", "))
 		}
 		if differ == nil {
@@ -401,14 +401,14 @@ func (p *Plan) learners() {
 	p.delayChanged = p.from.Spec.Label.Delay.IsZero() != p.to.Spec.Label.Delay.IsZero()
 }
 
-// converts reports whether the engine must convert the rows of a table of the old job. That is the case if only one of
+// needsRowConversion reports whether the engine must convert the rows of a table of the old job. That is the case if only one of
 // the jobs has a label delay, except for tables of windowed aggregates.
-func (p *Plan) converts(table int) bool {
+func (p *Plan) needsRowConversion(table int) bool {
 	return p.delayChanged && p.from.Layout.Tables[table].Lasts == 0
 }
 
-// absent returns the elements of a that are not in b.
-func absent(a, b []string) []string {
+// setDifference returns the elements of a that are not in b.
+func setDifference(a, b []string) []string {
 	return slices.DeleteFunc(slices.Clone(a), func(s string) bool { return slices.Contains(b, s) })
 }
 
@@ -423,11 +423,11 @@ func (p *Plan) layoutTables() {
 			continue
 		}
 		if p.tables[i] < 0 {
-			p.lose(what, "architecture %s has no such table", p.to.Spec.Architecture.Kind)
+			p.addDiscardedItem(what, "architecture %s has no such table", p.to.Spec.Architecture.Kind)
 			continue
 		}
 		t := p.to.Layout.Tables[p.tables[i]]
-		if p.places[i] = p.placesOf(i); t.Dim != old.Dim && !p.converts(i) && p.places[i] == nil {
+		if p.places[i] = p.rowPositionMap(i); t.Dim != old.Dim && !p.needsRowConversion(i) && p.places[i] == nil {
 			p.add(Refused, what, "its rows had %d values and would have %d; keep architecture.dim and the classes, or train from the start", old.Dim, t.Dim)
 			continue
 		}
@@ -466,8 +466,8 @@ func (p *Plan) shards(m *model.Model) int {
 	return m.Spec.Shards
 }
 
-// optimizers decides whether the optimizer state is kept.
-func (p *Plan) optimizers() {
+// planOptimizerState decides whether the optimizer state is kept.
+func (p *Plan) planOptimizerState() {
 	decide := func(what string, a, b tidemill.OptimizerChoice, oldRule, newRule any, state int) bool {
 		switch {
 		case a.Kind == b.Kind && (a.Kind != tidemill.FTRL && a.Memory == b.Memory || oldRule == newRule):
@@ -479,13 +479,13 @@ func (p *Plan) optimizers() {
 			return true
 		case a.Kind == b.Kind:
 			if a.Kind != tidemill.FTRL {
-				p.lose(what+" state", "it depends on the optimizer's memory setting, which was %v and is %v; the weights are kept", a.Memory, b.Memory)
+				p.addDiscardedItem(what+" state", "it depends on the optimizer's memory setting, which was %v and is %v; the weights are kept", a.Memory, b.Memory)
 				return false
 			}
 			// FTRL derives each weight from its state and its parameters.
-			p.lose(what+" state", "it does not match the new FTRL parameters; the weights are kept, and the state is recomputed from them")
+			p.addDiscardedItem(what+" state", "it does not match the new FTRL parameters; the weights are kept, and the state is recomputed from them")
 		case state > 0:
-			p.lose(what+" state", "the optimizer was %s and is %s; the weights are kept", a.Kind, b.Kind)
+			p.addDiscardedItem(what+" state", "the optimizer was %s and is %s; the weights are kept", a.Kind, b.Kind)
 		default:
 			p.add(Initialised, what, "it was %s, which keeps no state, and is %s", a.Kind, b.Kind)
 		}
@@ -503,7 +503,7 @@ func (p *Plan) optimizers() {
 			what = "optimizer of table " + name
 		}
 		was, is := p.from.Sparse[t].Rule, p.to.Sparse[to].Rule
-		p.keepSparse[t] = decide(what, choice(a, name), choice(b, p.to.Layout.Tables[to].Name), was, is, was.StateLen(1))
+		p.keepSparse[t] = decide(what, optimizerForTable(a, name), optimizerForTable(b, p.to.Layout.Tables[to].Name), was, is, was.StateLen(1))
 		if one {
 			for k := range p.keepSparse {
 				p.keepSparse[k] = p.keepSparse[t]
@@ -516,16 +516,16 @@ func (p *Plan) optimizers() {
 	}
 }
 
-// choice returns the optimizer of the named table.
-func choice(o tidemill.OptimizerSpec, table string) tidemill.OptimizerChoice {
+// optimizerForTable returns the optimizer of the named table.
+func optimizerForTable(o tidemill.OptimizerSpec, table string) tidemill.OptimizerChoice {
 	if c, ok := o.Tables[table]; ok {
 		return c
 	}
 	return o.Sparse
 }
 
-// averages decides whether the averaged weights are carried over.
-func (p *Plan) averages() {
+// planAveragedWeights decides whether the averaged weights are carried over.
+func (p *Plan) planAveragedWeights() {
 	const what = "averaged weights"
 	a, b := p.from.Spec.Optimizer.Average, p.to.Spec.Optimizer.Average
 	switch {
@@ -533,7 +533,7 @@ func (p *Plan) averages() {
 	case a == nil:
 		p.add(Initialised, what, "they start equal to the current weights")
 	case b == nil:
-		p.lose(what, "the new spec has no averaging, so the plain weights are served")
+		p.addDiscardedItem(what, "the new spec has no averaging, so the plain weights are served")
 	case *a == *b:
 		p.add(Carried, what, "")
 	default:

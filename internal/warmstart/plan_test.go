@@ -80,8 +80,8 @@ func TestSameSpec(t *testing.T) {
 			t.Errorf("%v", i)
 		}
 	}
-	if p.Err() != nil || len(p.Losses()) != 0 || !slices.Equal(p.Begin(), tidemill.Cut{10, 20}) || len(p.Retired()) != 0 {
-		t.Errorf("%v, losses %v, begins at %v, retired %v", p.Err(), p.Losses(), p.Begin(), p.Retired())
+	if p.Err() != nil || len(p.Losses()) != 0 || !slices.Equal(p.Begin(), tidemill.Cut{10, 20}) || len(p.RetiredFeatures()) != 0 {
+		t.Errorf("%v, losses %v, begins at %v, retired %v", p.Err(), p.Losses(), p.Begin(), p.RetiredFeatures())
 	}
 }
 
@@ -231,7 +231,7 @@ func TestRules(t *testing.T) {
 					t.Errorf("also: %+v", i)
 				}
 			}
-			if refused := len(p.With(Refused)) > 0; refused != (p.Err() != nil) {
+			if refused := len(p.ItemsWithAction(Refused)) > 0; refused != (p.Err() != nil) {
 				t.Errorf("refused %v, error %v", refused, p.Err())
 			}
 			order := []string{Refused, Dropped, Initialised, Carried}
@@ -248,7 +248,7 @@ func TestRetired(t *testing.T) {
 	less.Features = less.Features[1:9]
 	p := New(source(compile(t, base())), target(compile(t, less)))
 	names := func(p *Plan) (out []string) {
-		for _, r := range p.Retired() {
+		for _, r := range p.RetiredFeatures() {
 			out = append(out, r.Name)
 		}
 		slices.Sort(out)
@@ -258,7 +258,7 @@ func TestRetired(t *testing.T) {
 		t.Fatalf("retired %v", got)
 	}
 	from := source(compile(t, less))
-	from.Retired = p.Retired()
+	from.Retired = p.RetiredFeatures()
 	same := New(from, target(compile(t, less)))
 	if got := names(same); !slices.Equal(got, []string{"user", "user_x_bucket"}) {
 		t.Errorf("retired still %v", got)

@@ -37,14 +37,14 @@ func (p *Plan) layoutTensors() {
 			}
 			p.add(Carried, what, "row by row: %d carried, %d initialised, %d gone with their features", len(now[i])-fresh, fresh, len(was[k])-(len(now[i])-fresh))
 		case wider:
-			move.rows = identity(min(p.from.Layout.Tensors[k].Shape[0], t.Shape[0]), t.Shape[0])
+			move.rows = identityMap(min(p.from.Layout.Tensors[k].Shape[0], t.Shape[0]), t.Shape[0])
 			p.add(Carried, what, "with initial values for the new classes")
 		case wasColumns[k] != nowColumns[i]:
-			p.lose(what, "its columns correspond to the model's inputs, which have changed")
+			p.addDiscardedItem(what, "its columns correspond to the model's inputs, which have changed")
 			p.add(Initialised, what, "for the new inputs")
 			move.from = -1
 		case !slices.Equal(t.Shape, p.from.Layout.Tensors[k].Shape):
-			p.lose(what, "its shape was %v and is %v", p.from.Layout.Tensors[k].Shape, t.Shape)
+			p.addDiscardedItem(what, "its shape was %v and is %v", p.from.Layout.Tensors[k].Shape, t.Shape)
 			p.add(Initialised, what, "in its new shape")
 			move.from = -1
 		default:
@@ -54,7 +54,7 @@ func (p *Plan) layoutTensors() {
 	}
 	for _, o := range p.from.Layout.Tensors {
 		if !slices.ContainsFunc(p.to.Layout.Tensors, func(t snapshot.TensorLayout) bool { return t.Name == o.Name }) {
-			p.lose("tensor "+o.Name, "the new spec has no tensor of this name")
+			p.addDiscardedItem("tensor "+o.Name, "the new spec has no tensor of this name")
 		}
 	}
 }

@@ -27,7 +27,7 @@ func TestTensorsOfInputs(t *testing.T) {
 			return slices.ContainsFunc(less.Losses(), func(i Item) bool { return i.What == "tensor "+tensor })
 		}
 		carried := func(tensor string) bool {
-			return slices.ContainsFunc(less.With(Carried), func(i Item) bool {
+			return slices.ContainsFunc(less.ItemsWithAction(Carried), func(i Item) bool {
 				return i.What == "tensor "+tensor && strings.HasPrefix(i.Why, "row by row")
 			})
 		}

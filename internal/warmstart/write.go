@@ -28,10 +28,10 @@ const groupBytes = 512 << 20
 // memory at a time. It returns p.Err() if the plan has refused items, and tidemill.ErrCorrupt, with the blob's name, if
 // m is damaged.
 func (p *Plan) Write(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, name snapshot.PartName) ([]snapshot.Part, error) {
-	return p.write(ctx, b, m, name, groupBytes)
+	return p.writeSnapshotParts(ctx, b, m, name, groupBytes)
 }
 
-func (p *Plan) write(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, name snapshot.PartName, limit int64) ([]snapshot.Part, error) {
+func (p *Plan) writeSnapshotParts(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, name snapshot.PartName, limit int64) ([]snapshot.Part, error) {
 	if err := p.Err(); err != nil {
 		return nil, err
 	}
@@ -43,17 +43,17 @@ func (p *Plan) write(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, 
 	}
 	v := p.shards(p.to)
 	groups := int(min(int64(v), max(1, (total+limit-1)/limit)))
-	c := &converter{p: p, oldShards: p.shards(p.from), newShards: v, examples: uint64(m.Examples), seen: map[blockAt]snapshot.Block{}, aux: map[string][]byte{}}
+	c := &converter{p: p, oldShards: p.shards(p.from), newShards: v, examples: uint64(m.Examples), seen: map[blockKey]snapshot.Block{}, aux: map[string][]byte{}}
 	var parts []snapshot.Part
 	for g := range groups {
-		c.begin(g*v/groups, (g+1)*v/groups)
+		c.beginShardRange(g*v/groups, (g+1)*v/groups)
 		// The first pass reads all shards, because a new dense block may need values from any old block.
-		want := func(shard int) bool { return g == 0 || c.needs(shard) }
+		want := func(shard int) bool { return g == 0 || c.needsOldShard(shard) }
 		if err := snapshot.ReadParts(ctx, b, m.Parts, m.Layout, want, c); err != nil {
 			return nil, err
 		}
 		c.pass++
-		images, err := c.images()
+		images, err := c.shardImages()
 		if err != nil {
 			return nil, err
 		}
@@ -80,13 +80,13 @@ type converter struct {
 	pass                 int
 	shards               []shardRows // rows of the new shards, indexed by shard number minus lo
 	row                  []float32
-	wide                 []float32                  // reusable buffer for a row that was extended for new classes
-	seen                 map[blockAt]snapshot.Block // dense blocks of the old snapshot; complete after the first pass
-	aux                  map[string][]byte          // named state other than parameters (aux entries), from the old job's home shard
-	backfilled           map[uint64]bool            // ids of the backfilled pages in the current shards
+	wide                 []float32                   // reusable buffer for a row that was extended for new classes
+	seen                 map[blockKey]snapshot.Block // dense blocks of the old snapshot; complete after the first pass
+	aux                  map[string][]byte           // named state other than parameters (aux entries), from the old job's home shard
+	backfilled           map[uint64]bool             // ids of the backfilled pages in the current shards
 }
 
-type blockAt struct{ tensor, block int }
+type blockKey struct{ tensor, block int }
 
 // shardRows holds the ids and rows of a new shard, indexed by table.
 type shardRows struct {
@@ -94,7 +94,7 @@ type shardRows struct {
 	rows [][]float32
 }
 
-func (c *converter) begin(lo, hi int) {
+func (c *converter) beginShardRange(lo, hi int) {
 	c.lo, c.hi = lo, hi
 	c.shards = make([]shardRows, hi-lo)
 	for i := range c.shards {
@@ -104,9 +104,9 @@ func (c *converter) begin(lo, hi int) {
 	c.addBackfilled()
 }
 
-// needs reports whether an old shard has ids that belong to the new shards in [lo, hi). For any number of shards, each
+// needsOldShard reports whether an old shard has ids that belong to the new shards in [lo, hi). For any number of shards, each
 // shard is a contiguous range of hashes.
-func (c *converter) needs(shard int) bool {
+func (c *converter) needsOldShard(shard int) bool {
 	return shard*c.newShards < c.hi*c.oldShards && (shard+1)*c.newShards > c.lo*c.oldShards
 }
 
@@ -143,14 +143,14 @@ func (c *converter) convert(table int, id uint64, row []float32) []float32 {
 	to := c.p.tables[table]
 	old, now := c.p.from.Layout.Tables[table], c.p.to.Layout.Tables[to]
 	if c.p.places[table] != nil {
-		old, row = c.widen(table, id, row)
+		old, row = c.widenForNewClasses(table, id, row)
 	}
 	width := now.Width()
 	c.row = slices.Grow(c.row[:0], width)[:width]
 	out := c.row
 	w := now.Weight(out)
-	if c.p.converts(table) {
-		c.p.to.Engine.(engine.Learner).ConvertRow(to, w, old.Weight(row))
+	if c.p.needsRowConversion(table) {
+		c.p.to.Engine.(engine.StatefulModel).ConvertRow(to, w, old.Weight(row))
 	} else {
 		copy(w, old.Weight(row))
 	}
@@ -158,41 +158,41 @@ func (c *converter) convert(table int, id uint64, row []float32) []float32 {
 		f.Nearest(w) // round to the table's precision, as the parameter server expects for packing
 	}
 	if c.p.keepSparse[table] {
-		copy(now.StateOf(out), old.StateOf(row))
+		copy(now.OptimizerState(out), old.OptimizerState(row))
 	} else {
-		c.p.to.Sparse[to].Init(now.StateOf(out), w)
+		c.p.to.Sparse[to].Init(now.OptimizerState(out), w)
 	}
 	switch {
 	case !now.Uses:
 	case old.Uses:
-		now.PutUses(out, old.UsesOf(row))
+		now.PutUses(out, old.UsageBits(row))
 	default:
 		now.PutUses(out, 0)
 	}
 	if !now.Average {
 		return out
 	}
-	avg, at := now.AverageOf(out), c.examples
+	avg, at := now.AveragedWeights(out), c.examples
 	switch {
 	case !old.Average:
 		copy(avg, w)
 	case c.p.sameDecay():
-		copy(avg, old.AverageOf(row))
-		at = old.At(row)
+		copy(avg, old.AveragedWeights(row))
+		at = old.AveragedAt(row)
 	default:
-		snapshot.CatchUp(avg, w, old.AverageOf(row), c.p.from.Decay(), c.examples-min(c.examples, old.At(row)))
+		snapshot.CatchUp(avg, w, old.AveragedWeights(row), c.p.from.AveragingDecay(), c.examples-min(c.examples, old.AveragedAt(row)))
 	}
-	now.PutAt(out, at)
+	now.SetAveragedAt(out, at)
 	return out
 }
 
-func (p *Plan) sameDecay() bool { return p.from.Decay() == p.to.Decay() }
+func (p *Plan) sameDecay() bool { return p.from.AveragingDecay() == p.to.AveragingDecay() }
 
 // Block implements snapshot.Sink.
 func (c *converter) Block(_ int, b snapshot.Block) error {
 	if c.pass == 0 {
 		b.Weight, b.State, b.Average = slices.Clone(b.Weight), slices.Clone(b.State), slices.Clone(b.Average)
-		c.seen[blockAt{b.Tensor, b.Block}] = b
+		c.seen[blockKey{b.Tensor, b.Block}] = b
 	}
 	return nil
 }
@@ -207,8 +207,8 @@ func (c *converter) Aux(shard int, name string, data []byte) error {
 	return nil
 }
 
-// images returns the contents of the new shards in [lo, hi), in the form in which they are written to a snapshot.
-func (c *converter) images() ([]snapshot.ShardImage, error) {
+// shardImages returns the contents of the new shards in [lo, hi), in the form in which they are written to a snapshot.
+func (c *converter) shardImages() ([]snapshot.ShardImage, error) {
 	var images []snapshot.ShardImage
 	blocks := map[int][]snapshot.Block{}
 	for t, l := range c.p.to.Layout.Tensors {
@@ -221,7 +221,7 @@ func (c *converter) images() ([]snapshot.ShardImage, error) {
 			if c.p.tensors[t].rows != nil && whole == nil {
 				whole = c.remap(t)
 			}
-			blocks[s] = append(blocks[s], c.block(t, b, whole))
+			blocks[s] = append(blocks[s], c.tensorBlock(t, b, whole))
 		}
 	}
 	for i, rows := range c.shards {
@@ -233,7 +233,7 @@ func (c *converter) images() ([]snapshot.ShardImage, error) {
 		}
 		if img.Shard == tidemill.HomeShard(c.newShards) {
 			var err error
-			if img.Aux, err = c.home(); err != nil {
+			if img.Aux, err = c.homeShardState(); err != nil {
 				return nil, err
 			}
 		}
@@ -270,14 +270,14 @@ func (r *tableRows) Copy(dst []float32, rows []uint32) {
 	}
 }
 
-// block returns block b of new tensor t. whole is the result of remap if the tensor is converted row by row, and
+// tensorBlock returns block b of new tensor t. whole is the result of remap if the tensor is converted row by row, and
 // otherwise nil.
-func (c *converter) block(t, b int, whole *tensorValues) snapshot.Block {
+func (c *converter) tensorBlock(t, b int, whole *tensorValues) snapshot.Block {
 	l := c.p.to.Layout.Tensors[t]
 	n := l.BlockLen(b)
 	rule := c.p.to.Dense
 	out := snapshot.Block{Tensor: t, Block: b, Weight: make([]float32, n), State: make([]float32, rule.StateLen(n))}
-	old, found := c.seen[blockAt{c.p.tensors[t].from, b}]
+	old, found := c.seen[blockKey{c.p.tensors[t].from, b}]
 	at := b * tidemill.BlockSize
 	switch {
 	case whole != nil:
@@ -316,7 +316,7 @@ func (c *converter) block(t, b int, whole *tensorValues) snapshot.Block {
 }
 
 func (c *converter) catchUp(dst []float32, old snapshot.Block) {
-	snapshot.CatchUp(dst, old.Weight, old.Average, c.p.from.Decay(), c.examples-min(c.examples, old.At))
+	snapshot.CatchUp(dst, old.Weight, old.Average, c.p.from.AveragingDecay(), c.examples-min(c.examples, old.At))
 }
 
 // tensorValues is a complete new tensor, assembled from rows of an old tensor and initial values.
@@ -357,7 +357,7 @@ func (c *converter) remap(t int) *tensorValues {
 	copy(v.average, v.weight)
 	averages := make([][]float32, old.Blocks())
 	for b := range averages {
-		o, ok := c.seen[blockAt{move.from, b}]
+		o, ok := c.seen[blockKey{move.from, b}]
 		switch {
 		case !ok:
 		case o.Average == nil:
@@ -375,7 +375,7 @@ func (c *converter) remap(t int) *tensorValues {
 			}
 			dst, src := row*width+k, from*oldWidth+k
 			b, i := src/tidemill.BlockSize, src%tidemill.BlockSize
-			o, ok := c.seen[blockAt{move.from, b}]
+			o, ok := c.seen[blockKey{move.from, b}]
 			if !ok {
 				continue
 			}
@@ -392,9 +392,9 @@ func (c *converter) remap(t int) *tensorValues {
 // auxNotes is the name of the aux entry with the home shard's notes, a JSON object.
 const auxNotes = "notes"
 
-// home returns the new job's state other than parameters, as aux entries by name. One shard, the home shard, stores
+// homeShardState returns the new job's state other than parameters, as aux entries by name. One shard, the home shard, stores
 // them.
-func (c *converter) home() (map[string][]byte, error) {
+func (c *converter) homeShardState() (map[string][]byte, error) {
 	out := map[string][]byte{}
 	state := c.p.to.NewLearned()
 	data, ok := c.aux[snapshot.AuxTransforms]
@@ -414,7 +414,7 @@ func (c *converter) home() (map[string][]byte, error) {
 		if recent, ok := c.aux[snapshot.AuxRecent]; ok && !leaky {
 			out[snapshot.AuxRecent] = recent
 		}
-	} else if ok && !c.p.from.Solves() && !c.p.to.Solves() {
+	} else if ok && !c.p.from.EngineOwnsState() && !c.p.to.EngineOwnsState() {
 		old, err := c.p.from.Plan.LoadState(data)
 		if err != nil {
 			return nil, err
@@ -428,7 +428,7 @@ func (c *converter) home() (map[string][]byte, error) {
 		return nil, err
 	}
 	if c.p.sameStream {
-		maps.Copy(out, without(without(c.aux, snapshot.AuxTransforms), snapshot.AuxRecent))
+		maps.Copy(out, copyWithoutKey(copyWithoutKey(c.aux, snapshot.AuxTransforms), snapshot.AuxRecent))
 		if notes, ok := out[auxNotes]; ok && c.p.from.Spec.Time.Column != c.p.to.Spec.Time.Column {
 			if out[auxNotes], err = withoutMember(notes, "event_max"); err != nil {
 				return nil, err
@@ -436,14 +436,14 @@ func (c *converter) home() (map[string][]byte, error) {
 		}
 	}
 	if _, ok := out[snapshot.AuxProgress]; !ok {
-		if out[snapshot.AuxProgress], err = progress.New(progress.KindOf(c.p.to.Spec)).AppendBinary(nil); err != nil {
+		if out[snapshot.AuxProgress], err = progress.New(progress.LabelKind(c.p.to.Spec)).AppendBinary(nil); err != nil {
 			return nil, err
 		}
 	}
 	return out, nil
 }
 
-func without(m map[string][]byte, name string) map[string][]byte {
+func copyWithoutKey(m map[string][]byte, name string) map[string][]byte {
 	m = maps.Clone(m)
 	delete(m, name)
 	return m
@@ -465,7 +465,7 @@ func (p *Plan) Manifest(m *snapshot.Manifest, parts []snapshot.Part) *snapshot.M
 	out := &snapshot.Manifest{
 		Format: snapshot.Format, Model: p.to.Spec.Model,
 		Ancestor: &snapshot.Ancestor{
-			Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, SpecHash: m.SpecHash, Digest: m.Digest, Examples: m.Examples, Retired: p.Retired(),
+			Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, SpecHash: m.SpecHash, Digest: m.Digest, Examples: m.Examples, Retired: p.RetiredFeatures(),
 		},
 		StreamTopic: p.topic, StreamIdentity: p.identity, Cut: p.Begin(), Round: m.Round, Examples: m.Examples,
 		SpecHash: p.to.Spec.Hash(), Spec: *p.to.Spec, Profile: m.Profile,
@@ -488,5 +488,5 @@ func Compile(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (*model.
 	if err != nil {
 		return nil, err
 	}
-	return model.CompileIn(ctx, b, &m.Spec, schema, engine.Options{})
+	return model.CompileFromStore(ctx, b, &m.Spec, schema, engine.Options{})
 }

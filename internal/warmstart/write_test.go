@@ -102,7 +102,7 @@ func trained(t testing.TB, b *blob.Bucket, m *model.Model, seed uint64) *snapsho
 		row := make([]float32, l.Width())
 		fill(row)
 		if l.Average {
-			l.PutAt(row, uint64(rnd.IntN(examples+1)))
+			l.SetAveragedAt(row, uint64(rnd.IntN(examples+1)))
 		}
 		tables[s][table], rows[s][table] = append(tables[s][table], id), append(rows[s][table], row...)
 	}
@@ -166,7 +166,7 @@ func read(t testing.TB, b *blob.Bucket, m *snapshot.Manifest) *state {
 // carried converts m with plan p and reads the result back.
 func carried(t testing.TB, b *blob.Bucket, p *Plan, m *snapshot.Manifest, limit int64) (*snapshot.Manifest, *state) {
 	t.Helper()
-	parts, err := p.write(ctx, b, m, snapshot.PartName{Job: "new", Number: 1, Generation: 1, Member: "n"}, limit)
+	parts, err := p.writeSnapshotParts(ctx, b, m, snapshot.PartName{Job: "new", Number: 1, Generation: 1, Member: "n"}, limit)
 	must(t, err)
 	out := p.Manifest(m, parts)
 	out.Job, out.Lineage, out.Number = "new", "other", 1
@@ -268,7 +268,7 @@ func TestWriteOptimizers(t *testing.T) {
 					got := is.rows[l.Name][id]
 					want := make([]float32, l.State)
 					now.Sparse[i].Init(want, o.Weight(row))
-					if !sameBits(l.Weight(got), o.Weight(row)) || !sameBits(l.StateOf(got), want) || !sameBits(l.AverageOf(got), o.AverageOf(row)) || l.At(got) != o.At(row) {
+					if !sameBits(l.Weight(got), o.Weight(row)) || !sameBits(l.OptimizerState(got), want) || !sameBits(l.AveragedWeights(got), o.AveragedWeights(row)) || l.AveragedAt(got) != o.AveragedAt(row) {
 						t.Fatalf("table %s, id %d: %v of %v", l.Name, id, got, row)
 					}
 					// FTRL derives the weight from its state, so a near-zero gradient must leave the weight unchanged.
@@ -277,7 +277,7 @@ func TestWriteOptimizers(t *testing.T) {
 						for k := range g {
 							g[k] = 1e-12
 						}
-						now.Sparse[i].Apply(w, slices.Clone(l.StateOf(got)), g, 1)
+						now.Sparse[i].Apply(w, slices.Clone(l.OptimizerState(got)), g, 1)
 						for k := range w {
 							if d := math.Abs(float64(w[k] - l.Weight(got)[k])); d > 1e-5*math.Abs(float64(w[k])) {
 								t.Fatalf("weight %v becomes %v by itself", l.Weight(got)[k], w[k])
@@ -326,7 +326,7 @@ func TestWriteAverages(t *testing.T) {
 		l := now.Layout.Tables[0]
 		for id, row := range was.rows[l.Name] {
 			got := is.rows[l.Name][id]
-			if want := catchUp(l.Weight(row), l.AverageOf(row), l.At(row)); !sameBits(l.AverageOf(got), want) || l.At(got) != examples || !sameBits(l.StateOf(got), l.StateOf(row)) {
+			if want := catchUp(l.Weight(row), l.AveragedWeights(row), l.AveragedAt(row)); !sameBits(l.AveragedWeights(got), want) || l.AveragedAt(got) != examples || !sameBits(l.OptimizerState(got), l.OptimizerState(row)) {
 				t.Fatalf("%v of %v", got, row)
 			}
 		}
@@ -345,7 +345,7 @@ func TestWriteAverages(t *testing.T) {
 		_, is := carried(t, b, New(source(old), target(now)), m, 1<<30)
 		l := now.Layout.Tables[0]
 		for id, row := range is.rows[l.Name] {
-			if !sameBits(l.AverageOf(row), l.Weight(row)) || l.At(row) != examples {
+			if !sameBits(l.AveragedWeights(row), l.Weight(row)) || l.AveragedAt(row) != examples {
 				t.Fatalf("id %d: %v", id, row)
 			}
 		}

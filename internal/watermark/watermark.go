@@ -8,9 +8,9 @@ import "time"
 // correct.
 const tolerance = 10 * time.Minute
 
-// A Trial holds the state needed to retract an unconfirmed newest time. The zero value means that the newest time is
+// A Unconfirmed holds the state needed to retract an unconfirmed newest time. The zero value means that the newest time is
 // confirmed.
-type Trial struct {
+type Unconfirmed struct {
 	// Left is the number of further timestamps that may still confirm the newest time. If none of them confirms it, the
 	// newest time is reset to Fallback.
 	Left     int   `json:"left,omitempty"`
@@ -20,24 +20,24 @@ type Trial struct {
 // Add takes the newest time so far and the next timestamp t, and returns the new newest time. All are in Unix
 // milliseconds; a t that is not positive is ignored. A new maximum takes effect at once, but is retracted if the next
 // two timestamps are both far earlier.
-func (r *Trial) Add(newest, t int64, outOfOrder time.Duration) int64 {
+func (r *Unconfirmed) Add(newest, t int64, outOfOrder time.Duration) int64 {
 	switch {
 	case t <= 0:
 	case t > newest:
-		*r, newest = Trial{Left: 2, Fallback: newest}, t
+		*r, newest = Unconfirmed{Left: 2, Fallback: newest}, t
 	case t >= newest-(tolerance+outOfOrder).Milliseconds():
-		*r = Trial{}
+		*r = Unconfirmed{}
 	case r.Left == 1:
-		*r, newest = Trial{}, max(r.Fallback, t)
+		*r, newest = Unconfirmed{}, max(r.Fallback, t)
 	case r.Left > 1:
-		*r = Trial{Left: r.Left - 1, Fallback: max(r.Fallback, t)}
+		*r = Unconfirmed{Left: r.Left - 1, Fallback: max(r.Fallback, t)}
 	}
 	return newest
 }
 
 // Newest returns the newest of the given times by the rule of Add, or 0 if there is none.
 func Newest(times []int64, outOfOrder time.Duration) (newest int64) {
-	var r Trial
+	var r Unconfirmed
 	for _, t := range times {
 		newest = r.Add(newest, t, outOfOrder)
 	}

@@ -42,12 +42,12 @@ type batchState struct {
 
 	times   []int64
 	groups  []groupInput
-	outputs []output
-	totals  []total // current row's total for each window of the current group
-	kepts   []kept
-	records records
-	spans   []span // cached page range of the most recent row, indexed by group
-	// LabelledAreFresh keeps rows that have a label from counting as stale (horizon.go). Such rows are then history, and
+	outputs []outputColumn
+	totals  []windowTotal // current row's total for each window of the current group
+	kepts   []keptResult
+	records recordRoles
+	spans   []pageRange // cached page range of the most recent row, indexed by group
+	// LabelledAreFresh keeps rows that have a label from counting as stale (label_horizon.go). Such rows are then history, and
 	// only the others are requests.
 	LabelledAreFresh bool
 	// Stale counts the stale rows of the last batch.
@@ -56,29 +56,29 @@ type batchState struct {
 	readOnly bool
 }
 
-// long returns the number of texts in the last batch that are too long for their histories.
-func (m *batchState) long() (n int64) {
+// countOverlongTexts returns the number of texts in the last batch that are too long for their histories.
+func (m *batchState) countOverlongTexts() (n int64) {
 	for i := range m.groups {
 		n += m.groups[i].history.long
 	}
 	return n
 }
 
-// span is the range of pages that a row reads. The page numbered last contains the row's own tile. Only a window that
+// pageRange is the range of pages that a row reads. The page numbered last contains the row's own tile. Only a window that
 // looks ahead reads later ones.
-type span struct {
+type pageRange struct {
 	from, to          int64 // time range of the row's tile, in Unix milliseconds
 	tile, first, last int64 // numbers of the row's tile, and of the first and last page
 	later             int64 // number of pages after last
 }
 
-// others returns the number of pages that a row reads besides its own.
-func (x *span) others() int { return int(x.last - x.first + x.later) }
+// otherPageCount returns the number of pages that a row reads besides its own.
+func (x *pageRange) otherPageCount() int { return int(x.last - x.first + x.later) }
 
 // page returns the number of the k-th page that a row reads, where its own page comes after all others.
-func (x *span) page(k int) int64 {
+func (x *pageRange) page(k int) int64 {
 	switch n := x.first + int64(k); {
-	case k == x.others():
+	case k == x.otherPageCount():
 		return x.last
 	case n >= x.last:
 		return n + 1
@@ -87,25 +87,25 @@ func (x *span) page(k int) int64 {
 	}
 }
 
-// span returns the span of time ms in group g, whose index is k. It caches the result, because most rows are in the
+// pageRangeAt returns the span of time ms in group g, whose index is k. It caches the result, because most rows are in the
 // same tile as the previous row.
-func (m *batchState) span(k int, g *group, ms int64) *span {
+func (m *batchState) pageRangeAt(k int, g *aggregateGroup, ms int64) *pageRange {
 	x := &m.spans[k]
 	if ms < x.from || ms >= x.to {
-		x.tile, x.first, x.last = g.span(ms)
-		x.from, x.to, x.later = x.tile*g.tile, (x.tile+1)*g.tile, floor(x.tile+g.ahead, pageTiles)-x.last
+		x.tile, x.first, x.last = g.pageRangeAt(ms)
+		x.from, x.to, x.later = x.tile*g.tile, (x.tile+1)*g.tile, floorDiv(x.tile+g.ahead, pageTiles)-x.last
 	}
 	return x
 }
 
 // groupInput holds the keys and values that the rows of a batch contribute to one group.
 type groupInput struct {
-	reader reader
+	reader inputReader
 	keys   []uint64
-	values [][]float64 // row values, indexed by measure; nil for a measure that counts every row
-	raws   []raws      // input values of each row for the measures that store values instead of sums, indexed by measure
-	labels []float64   // row labels, for a group over the label
-	copies *output     // how often each row's id has occurred; nil in the dedup group itself, and in jobs without dedup
+	values [][]float64   // row values, indexed by measure; nil for a measure that counts every row
+	raws   []rawValues   // input values of each row for the measures that store values instead of sums, indexed by measure
+	labels []float64     // row labels, for a group over the label
+	copies *outputColumn // how often each row's id has occurred; nil in the dedup group itself, and in jobs without dedup
 
 	omitted    []bool      // whether the group omits each row because of updates.id; nil in a job without that key
 	zone       *zone.Clock // the job's time zone, if the group's tiles are in local time
@@ -113,19 +113,19 @@ type groupInput struct {
 	pages      [][]float32 // buffer for the pages that a row reads
 	scratch    []float32   // a copy of a page, from group.withoutTies
 
-	history values
+	history historyValues
 	text    []byte // backing memory for the texts in groupInput.history
 
 	wholeSums bool // copy of batchState.WholeSums
 }
 
-// output is a column being computed: its integers or floats, and which rows have a value.
-type output struct {
+// outputColumn is a column being computed: its integers or floats, and which rows have a value.
+type outputColumn struct {
 	typ   arrow.DataType
 	whole []int64
 	real  []float64
 	valid []bool
-	list  listed // values of a history column
+	list  historyBuilder // values of a history column
 }
 
 // Batch returns rows with their windowed aggregates, and adds the rows to m. The rows must be the next rows of m's log,
@@ -135,10 +135,10 @@ func (p *Plan) Batch(m *Pages, rows arrow.RecordBatch) (arrow.RecordBatch, error
 	if err := p.ingest(m, rows); err != nil {
 		return nil, err
 	}
-	return p.join(&m.batchState, rows)
+	return p.appendOutputColumns(&m.batchState, rows)
 }
 
-// Columns adds the rows to m, as Batch does, and returns only their aggregate columns, in the order that Plan.Made
+// Columns adds the rows to m, as Batch does, and returns only their aggregate columns, in the order that Plan.OutputColumnNames
 // lists. rows needs only its time column and the columns that Plan.Needs returns. The caller releases the result.
 func (p *Plan) Columns(m *Pages, rows arrow.RecordBatch) ([]arrow.Array, error) {
 	if err := p.ingest(m, rows); err != nil {
@@ -149,17 +149,17 @@ func (p *Plan) Columns(m *Pages, rows arrow.RecordBatch) ([]arrow.Array, error) 
 	}
 	all := make([]arrow.Array, len(p.columns))
 	for i := range all {
-		all[i] = p.array(&m.batchState, i, rows.NumRows())
+		all[i] = p.outputArray(&m.batchState, i, rows.NumRows())
 	}
 	return all, nil
 }
 
 // ingest adds rows to m and computes the values of their aggregates.
 func (p *Plan) ingest(m *Pages, rows arrow.RecordBatch) error {
-	if err := p.read(&m.batchState, rows); err != nil {
+	if err := p.extractInputs(&m.batchState, rows); err != nil {
 		return err
 	}
-	m.Long += m.long()
+	m.Long += m.countOverlongTexts()
 	updates := p.hasUpdates()
 	var pages [maxPages][]float32
 	for i, ms := range m.times {
@@ -168,7 +168,7 @@ func (p *Plan) ingest(m *Pages, rows arrow.RecordBatch) error {
 			p.expireIDs(m)
 		}
 		if updates {
-			p.classifyIn(m, i)
+			p.classifyRecord(m, i)
 		}
 		for k := range p.windowGroups() {
 			g := &p.groups[k]
@@ -177,25 +177,25 @@ func (p *Plan) ingest(m *Pages, rows arrow.RecordBatch) error {
 				continue
 			}
 			t, key := &m.tables[g.table], m.groups[k].keys[i]
-			x := m.span(k, g, ms)
+			x := m.pageRangeAt(k, g, ms)
 			tile, first, last := x.tile, x.first, x.last
-			own := t.open(pageID(key, last), g.until(last), &m.clock)
+			own := t.findOrCreate(pageID(key, last), g.pageExpiry(last), &m.clock)
 			if own != nil {
 				if (tile-g.tiles)*g.tile < t.swept-g.horizon {
 					m.Late++
 				}
-				for k := range x.others() {
+				for k := range x.otherPageCount() {
 					n := x.page(k)
 					pages[n-first] = t.find(pageID(key, n))
 				}
 			}
 			pages[last-first] = own
-			p.processRow(&m.batchState, k, i, pages[:x.others()+1], first, tile)
+			p.processRow(&m.batchState, k, i, pages[:x.otherPageCount()+1], first, tile)
 		}
 	}
 	if updates {
 		k := len(p.groups) - 1
-		p.recall(&m.batchState, func(i int) []float32 { return m.tables[p.groups[k].table].find(pageID(m.groups[k].keys[i], 0)) })
+		p.reuseFirstAggregates(&m.batchState, func(i int) []float32 { return m.tables[p.groups[k].table].find(pageID(m.groups[k].keys[i], 0)) })
 	}
 	return nil
 }
@@ -203,7 +203,7 @@ func (p *Plan) ingest(m *Pages, rows arrow.RecordBatch) error {
 // expireIDs evicts the expired pages of the groups that recognize ids.
 func (p *Plan) expireIDs(m *Pages) {
 	for k := range p.groups {
-		if g := &p.groups[k]; !g.aggregates() {
+		if g := &p.groups[k]; !g.hasAggregates() {
 			m.tables[g.table].expire(m.clock.now())
 		}
 	}
@@ -217,8 +217,8 @@ func (p *Plan) windowGroups() int {
 	return len(p.groups)
 }
 
-// read extracts the times, keys and values that the plan needs from rows.
-func (p *Plan) read(m *batchState, rows arrow.RecordBatch) error {
+// extractInputs extracts the times, keys and values that the plan needs from rows.
+func (p *Plan) extractInputs(m *batchState, rows arrow.RecordBatch) error {
 	n := int(rows.NumRows())
 	m.times = m.times[:0]
 	if len(p.columns) > 0 && p.time == nil {
@@ -234,14 +234,14 @@ func (p *Plan) read(m *batchState, rows arrow.RecordBatch) error {
 			return tidemill.Invalid("row %d has no time", "drop the rows that Check reports first", i)
 		}
 	}
-	return p.prepare(m, rows)
+	return p.extractKeysAndValues(m, rows)
 }
 
-// prepare extracts the keys and values that the plan needs from rows. The rows' times must already be in m.times.
-func (p *Plan) prepare(m *batchState, rows arrow.RecordBatch) error {
+// extractKeysAndValues extracts the keys and values that the plan needs from rows. The rows' times must already be in m.times.
+func (p *Plan) extractKeysAndValues(m *batchState, rows arrow.RecordBatch) error {
 	n := int(rows.NumRows())
 	if m.outputs == nil {
-		m.outputs, m.groups, m.spans = make([]output, len(p.columns)), make([]groupInput, len(p.groups)), make([]span, len(p.groups))
+		m.outputs, m.groups, m.spans = make([]outputColumn, len(p.columns)), make([]groupInput, len(p.groups)), make([]pageRange, len(p.groups))
 		for i := range m.groups {
 			m.groups[i].reader.rules = p.spec.Rules
 			if g := &p.groups[i]; g.series || g.seasonal() {
@@ -272,14 +272,14 @@ func (p *Plan) prepare(m *batchState, rows arrow.RecordBatch) error {
 			r.omitted = m.records.later
 		}
 		r.wholeSums = m.WholeSums
-		if i > 0 && p.dedups() {
+		if i > 0 && p.hasDedup() {
 			r.copies = &m.outputs[0]
 		}
 		if g.ids && !rows.Schema().HasField(g.by[0]) {
 			r.setNoIDs(n)
 			continue
 		}
-		if r.keys, err = r.reader.keys(g, g.seed, rows); err != nil {
+		if r.keys, err = r.reader.hashKeys(g, g.seed, rows); err != nil {
 			return err
 		}
 		if g.seasonal() {
@@ -316,14 +316,14 @@ func (p *Plan) prepare(m *batchState, rows arrow.RecordBatch) error {
 }
 
 // readMeasures reads each row's values for the measures of g, apart from those that aggregate the label itself.
-func (r *groupInput) readMeasures(g *group, rows arrow.RecordBatch, times []int64) (err error) {
-	if r.values, err = r.reader.values(g.measures, rows); err != nil {
+func (r *groupInput) readMeasures(g *aggregateGroup, rows arrow.RecordBatch, times []int64) (err error) {
+	if r.values, err = r.reader.scaledValues(g.measures, rows); err != nil {
 		return err
 	}
 	r.raws = resize(r.raws, len(g.measures))
 	for k := range g.measures {
 		if m := &g.measures[k]; m.keep != keepNone && !m.label {
-			if err := r.reader.raws(&r.raws[k], k, m, rows, times); err != nil {
+			if err := r.reader.readRawValues(&r.raws[k], k, m, rows, times); err != nil {
 				return err
 			}
 		}
@@ -339,8 +339,8 @@ func resize[T any](s []T, n int) []T {
 	return s[:n]
 }
 
-// floor divides, rounding down.
-func floor(x, by int64) int64 {
+// floorDiv divides, rounding down.
+func floorDiv(x, by int64) int64 {
 	q := x / by
 	if x%by < 0 {
 		q--
@@ -348,15 +348,15 @@ func floor(x, by int64) int64 {
 	return q
 }
 
-// span returns the number of the tile that contains ms, and the numbers of the first and last page that a row at that
+// pageRangeAt returns the number of the tile that contains ms, and the numbers of the first and last page that a row at that
 // time reads. The last page contains the tile.
-func (g *group) span(ms int64) (tile, first, last int64) {
-	tile = floor(ms, g.tile)
-	return tile, floor(tile-g.tiles, pageTiles), floor(tile, pageTiles)
+func (g *aggregateGroup) pageRangeAt(ms int64) (tile, first, last int64) {
+	tile = floorDiv(ms, g.tile)
+	return tile, floorDiv(tile-g.tiles, pageTiles), floorDiv(tile, pageTiles)
 }
 
-// until returns the time after which no row reads the given page.
-func (g *group) until(page int64) int64 {
+// pageExpiry returns the time after which no row reads the given page.
+func (g *aggregateGroup) pageExpiry(page int64) int64 {
 	if g.ring > 0 {
 		return ringLasts * hour
 	}
@@ -368,7 +368,7 @@ func (g *group) until(page int64) int64 {
 // nil if the table has no space for it.
 func (p *Plan) processRow(m *batchState, group, i int, pages [][]float32, first, tile int64) {
 	g := &p.groups[group]
-	own := pages[floor(tile, pageTiles)-first]
+	own := pages[floorDiv(tile, pageTiles)-first]
 	if own == nil {
 		m.Forgotten += int64(len(g.columns))
 		for _, c := range g.columns {
@@ -378,19 +378,19 @@ func (p *Plan) processRow(m *batchState, group, i int, pages [][]float32, first,
 	}
 	m.totals, m.kepts = resize(m.totals, len(g.windows)), resize(m.kepts, len(g.windows))
 	g.readKept(m.kepts, pages, first, tile, m.times[i], true)
-	m.Beyond += g.add(own, int(tile-floor(tile, pageTiles)*pageTiles), &m.groups[group], i)
+	m.Beyond += g.add(own, int(tile-floorDiv(tile, pageTiles)*pageTiles), &m.groups[group], i)
 	g.readKept(m.kepts, pages, first, tile, m.times[i], false)
 	for k := range g.windows {
 		if g.measures[g.windows[k].measure].keep == keepNone {
-			m.totals[k] = g.total(&g.windows[k], pages, first, tile)
+			m.totals[k] = g.sumWindow(&g.windows[k], pages, first, tile)
 		}
 	}
-	p.fill(m, g, i)
+	p.fillOutputRow(m, g, i)
 }
 
 // readKept evaluates the windows of the measures that keep values. With before set, it evaluates those that exclude the
 // current row, and must run before the row is added. Otherwise it evaluates the others.
-func (g *group) readKept(all []kept, pages [][]float32, first, tile, ms int64, before bool) {
+func (g *aggregateGroup) readKept(all []keptResult, pages [][]float32, first, tile, ms int64, before bool) {
 	for k := range g.windows {
 		if m := &g.measures[g.windows[k].measure]; m.keep != keepNone && m.keep.excludesCurrentRow() == before {
 			all[k] = m.readWindow(&g.windows[k], pages, first, tile, ms)
@@ -398,27 +398,27 @@ func (g *group) readKept(all []kept, pages [][]float32, first, tile, ms int64, b
 	}
 }
 
-// fill sets the columns of a group for row i from the results of its windows.
-func (p *Plan) fill(m *batchState, g *group, i int) {
+// fillOutputRow sets the columns of a group for row i from the results of its windows.
+func (p *Plan) fillOutputRow(m *batchState, g *aggregateGroup, i int) {
 	for _, c := range g.columns {
 		if of := &p.columns[c]; of.kind == kindKept {
-			m.outputs[c].keep(i, &g.measures[of.measure], m.kepts[of.window], m.times[i])
+			m.outputs[c].setFromKept(i, &g.measures[of.measure], m.kepts[of.window], m.times[i])
 		} else {
-			m.outputs[c].set(i, of, m.totals[of.window])
+			m.outputs[c].setFromTotal(i, of, m.totals[of.window])
 		}
 	}
 }
 
 // add adds row i to a tile of a page. It returns the number of values that were left out because they would overflow
 // the tile.
-func (g *group) add(page []float32, tile int, r *groupInput, i int) (beyond int64) {
-	if r.repeats(i) {
+func (g *aggregateGroup) add(page []float32, tile int, r *groupInput, i int) (beyond int64) {
+	if r.isDuplicateOrUpdate(i) {
 		return 0
 	}
 	for k := range g.measures {
 		m, x := &g.measures[k], 0.0
 		if m.keep != keepNone {
-			m.put(page[m.at:], tile, &r.raws[k], i)
+			m.keepValue(page[m.at:], tile, &r.raws[k], i)
 			continue
 		}
 		if r.values[k] != nil {
@@ -426,16 +426,16 @@ func (g *group) add(page []float32, tile int, r *groupInput, i int) (beyond int6
 				continue
 			}
 		}
-		if !m.add(page[m.at:], tile, x, r.wholeSums) {
+		if !m.addToTile(page[m.at:], tile, x, r.wholeSums) {
 			beyond++
 		}
 	}
 	return beyond
 }
 
-// add adds x to a tile in the measure's part of a page. It reports false if that would overflow the tile's count or
+// addToTile adds x to a tile in the measure's part of a page. It reports false if that would overflow the tile's count or
 // sum.
-func (m *measure) add(page []float32, tile int, x float64, wholeSums bool) bool {
+func (m *pageSection) addToTile(page []float32, tile int, x float64, wholeSums bool) bool {
 	count := &page[tile]
 	if *count >= maxCount {
 		return false
@@ -449,7 +449,7 @@ func (m *measure) add(page []float32, tile int, x float64, wholeSums bool) bool 
 		case m.whole:
 			most = maxWhole
 		}
-		s := sumOf(w) + x
+		s := readSum(w) + x
 		if s >= most || s <= -most {
 			return false
 		}
@@ -459,40 +459,42 @@ func (m *measure) add(page []float32, tile int, x float64, wholeSums bool) bool 
 	return true
 }
 
-// total holds the number of values in a window and their sum. A tile stores its sum in two words; the fields high and
+// windowTotal holds the number of values in a window and their sum. A tile stores its sum in two words; the fields high and
 // low add up the first and the second words.
-type total struct {
+type windowTotal struct {
 	count     int64
 	high, low float64
 }
 
-func (t *total) add(o total) { t.count, t.high, t.low = t.count+o.count, t.high+o.high, t.low+o.low }
+func (t *windowTotal) add(o windowTotal) {
+	t.count, t.high, t.low = t.count+o.count, t.high+o.high, t.low+o.low
+}
 
-func (t *total) sum() float64 { return t.high*high + t.low }
+func (t *windowTotal) sum() float64 { return t.high*high + t.low }
 
-// total adds up window w for a row in the given tile. pages starts at page number first, and may contain nil pages.
-func (g *group) total(w *window, pages [][]float32, first, tile int64) (t total) {
+// sumWindow adds up window w for a row in the given tile. pages starts at page number first, and may contain nil pages.
+func (g *aggregateGroup) sumWindow(w *window, pages [][]float32, first, tile int64) (t windowTotal) {
 	at := g.measures[w.measure].at
 	for k, page := range pages {
 		if page == nil {
 			continue
 		}
-		if from, to := w.covers(tile, first+int64(k)); from < to {
-			t.take(page[at:], from, to, w.summed)
+		if from, to := w.coveredTiles(tile, first+int64(k)); from < to {
+			t.addTiles(page[at:], from, to, w.summed)
 		}
 	}
 	return t
 }
 
-// covers returns the tiles [from, to) of a page that the window reads for a row in the given tile.
-func (w *window) covers(tile, page int64) (from, to int) {
+// coveredTiles returns the tiles [from, to) of a page that the window reads for a row in the given tile.
+func (w *window) coveredTiles(tile, page int64) (from, to int) {
 	begin := page * pageTiles
 	return int(max(0, tile-w.tiles-begin)), int(min(pageTiles, tile+w.ahead+1-begin))
 }
 
-// take adds the tiles [from, to) in a measure's part of a page to t. Tile counts are small enough that 16 of them fit
+// addTiles adds the tiles [from, to) in a measure's part of a page to t. Tile counts are small enough that 16 of them fit
 // in an int32.
-func (t *total) take(page []float32, from, to int, summed bool) {
+func (t *windowTotal) addTiles(page []float32, from, to int, summed bool) {
 	n := int32(0)
 	if !summed {
 		for _, x := range page[:pageTiles][from:to] {
@@ -511,8 +513,8 @@ func (t *total) take(page []float32, from, to int, summed bool) {
 	t.count += int64(n)
 }
 
-// set computes the value of row i from its window's total.
-func (to *output) set(i int, c *column, of total) {
+// setFromTotal computes the value of row i from its window's total.
+func (to *outputColumn) setFromTotal(i int, c *column, of windowTotal) {
 	count := of.count
 	to.valid[i] = c.kind == kindCount || count > 0
 	switch {
@@ -521,7 +523,7 @@ func (to *output) set(i int, c *column, of total) {
 	case c.kind == kindSum && c.whole:
 		high, low := int64(of.high), int64(of.low)
 		if to.typ.ID() == arrow.INT64 && (float64(high) != of.high || float64(low) != of.low) {
-			to.decimals()
+			to.convertSumsToFloats()
 		}
 		if to.typ.ID() == arrow.INT64 {
 			to.whole[i] = high<<24 + low
@@ -537,17 +539,17 @@ func (to *output) set(i int, c *column, of total) {
 	}
 }
 
-// decimals converts a column of integer sums to floats. It is needed when the topic's column has been widened to
+// convertSumsToFloats converts a column of integer sums to floats. It is needed when the topic's column has been widened to
 // floats.
-func (to *output) decimals() {
+func (to *outputColumn) convertSumsToFloats() {
 	to.typ, to.real = arrow.PrimitiveTypes.Float64, resize(to.real, len(to.whole))
 	for i, v := range to.whole {
 		to.real[i] = float64(v)
 	}
 }
 
-// join returns rows with the computed aggregate columns appended.
-func (p *Plan) join(m *batchState, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+// appendOutputColumns returns rows with the computed aggregate columns appended.
+func (p *Plan) appendOutputColumns(m *batchState, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	if err := p.checkSize(m); err != nil {
 		return nil, err
 	}
@@ -564,11 +566,11 @@ func (p *Plan) join(m *batchState, rows arrow.RecordBatch) (arrow.RecordBatch, e
 		if i >= int(rows.NumCols()) || rows.ColumnName(i) != f.Name {
 			found := rows.Schema().FieldIndices(f.Name)
 			if len(found) == 0 {
-				return nil, missing(f.Name)
+				return nil, missingColumnError(f.Name)
 			}
 			at = found[0]
 		}
-		if t := rows.Column(at).DataType(); source.Widens(f.Type, t) || source.Widens(t, f.Type) {
+		if t := rows.Column(at).DataType(); source.CanWiden(f.Type, t) || source.CanWiden(t, f.Type) {
 			as(i, t)
 		} else if !arrow.TypeEqual(t, f.Type) {
 			return nil, tidemill.Invalid("column %q has type %s, but the job expects %s", "send the topic's own types", f.Name, t, f.Type)
@@ -576,7 +578,7 @@ func (p *Plan) join(m *batchState, rows arrow.RecordBatch) (arrow.RecordBatch, e
 		all = append(all, rows.Column(at))
 	}
 	for i := range p.columns {
-		a := p.array(m, i, n)
+		a := p.outputArray(m, i, n)
 		defer a.Release()
 		if t := a.DataType(); !arrow.TypeEqual(t, p.schema.Field(p.base+i).Type) {
 			as(p.base+i, t)
@@ -586,9 +588,9 @@ func (p *Plan) join(m *batchState, rows arrow.RecordBatch) (arrow.RecordBatch, e
 	return array.NewRecordBatch(schema, all, n), nil
 }
 
-// array returns the first n values of an aggregate column without copying them. The array takes over the memory, so the
+// outputArray returns the first n values of an aggregate column without copying them. The array takes over the memory, so the
 // next batch allocates its own.
-func (p *Plan) array(m *batchState, column int, n int64) arrow.Array {
+func (p *Plan) outputArray(m *batchState, column int, n int64) arrow.Array {
 	c := &m.outputs[column]
 	buffers := []*memory.Buffer{nil, nil}
 	nulls := 0

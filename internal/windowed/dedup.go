@@ -17,16 +17,16 @@ import (
 // idTable is the name of the parameter table that counts the occurrences of each row id, for dedup.
 const idTable = "dedup"
 
-// Needed reports whether a job keeps state per key, for windowed aggregates or for dedup.
-func Needed(s *tidemill.Spec) bool { return s.Remembers() || s.Dedup.Column != "" }
+// KeepsKeyState reports whether a job keeps state per key, for windowed aggregates or for dedup.
+func KeepsKeyState(s *tidemill.Spec) bool { return s.Remembers() || s.Dedup.Column != "" }
 
 // NeedsOneLane reports whether a job keeps state per key that several lanes cannot share.
 func NeedsOneLane(s *tidemill.Spec) bool {
-	return Needed(s) && (!edition.SharedPages.In(s.Rules) || s.Train.Staleness != 0)
+	return KeepsKeyState(s) && (!edition.SharedPages.In(s.Rules) || s.Train.Staleness != 0)
 }
 
-// columnsOf returns the columns that Columns returns, preceded by the id count if the job has dedup.
-func columnsOf(s *tidemill.Spec) []tidemill.MemorySpec {
+// columnsWithDedup returns the columns that Columns returns, preceded by the id count if the job has dedup.
+func columnsWithDedup(s *tidemill.Spec) []tidemill.MemorySpec {
 	id := s.Dedup.Column
 	if id == "" {
 		return Columns(s)
@@ -38,15 +38,15 @@ func columnsOf(s *tidemill.Spec) []tidemill.MemorySpec {
 // is a duplicate or an update.
 func (p *Plan) IDColumns() (names []string) {
 	for i := range p.groups {
-		if g := &p.groups[i]; !g.aggregates() {
+		if g := &p.groups[i]; !g.hasAggregates() {
 			names = append(names, g.by...)
 		}
 	}
 	return names
 }
 
-// aggregates reports whether the group computes aggregates for the model, and does not only recognize ids.
-func (g *group) aggregates() bool { return !g.ids && g.wait == 0 }
+// hasAggregates reports whether the group computes aggregates for the model, and does not only recognize ids.
+func (g *aggregateGroup) hasAggregates() bool { return !g.ids && g.wait == 0 }
 
 // CompileIDs returns the plan by which a pipe finds repeats: it counts the values of the column d.Column within each
 // group of the further key columns. It counts all rows, whatever the condition of s.
@@ -56,22 +56,22 @@ func CompileIDs(s tidemill.Spec, d tidemill.DedupSpec, schema *arrow.Schema, fur
 	return Compile(&s, schema, nil)
 }
 
-// dedups reports whether the first group counts ids.
-func (p *Plan) dedups() bool { return len(p.groups) > 0 && p.groups[0].ids }
+// hasDedup reports whether the first group counts ids.
+func (p *Plan) hasDedup() bool { return len(p.groups) > 0 && p.groups[0].ids }
 
-// Aggregates reports whether the plan computes aggregates for the model, as opposed to only finding duplicates. p may
+// HasAggregates reports whether the plan computes aggregates for the model, as opposed to only finding duplicates. p may
 // be nil.
-func (p *Plan) Aggregates() bool {
-	return p != nil && slices.ContainsFunc(p.groups, func(g group) bool { return g.aggregates() })
+func (p *Plan) HasAggregates() bool {
+	return p != nil && slices.ContainsFunc(p.groups, func(g aggregateGroup) bool { return g.hasAggregates() })
 }
 
 // ReadsEvents reports whether the plan has aggregates that are not over the label. p may be nil.
 func (p *Plan) ReadsEvents() bool {
-	return p != nil && slices.ContainsFunc(p.groups, func(g group) bool { return g.aggregates() && !g.label })
+	return p != nil && slices.ContainsFunc(p.groups, func(g aggregateGroup) bool { return g.hasAggregates() && !g.label })
 }
 
-// repeats reports whether the group omits row i, as a duplicate or an update. The row's id must have been looked up.
-func (r *groupInput) repeats(i int) bool {
+// isDuplicateOrUpdate reports whether the group omits row i, as a duplicate or an update. The row's id must have been looked up.
+func (r *groupInput) isDuplicateOrUpdate(i int) bool {
 	return r.copies != nil && r.copies.valid[i] && r.copies.whole[i] > 1 || r.omitted != nil && r.omitted[i]
 }
 
@@ -91,11 +91,11 @@ func (c *checker) dedup() {
 		return
 	}
 	if t := c.inputType("dedup.column", d.Column); t != nil && !feature.Keyed(t) {
-		c.add("dedup.column", "use a number, a text or a time", "column %q is %s and cannot be an id", d.Column, feature.Holds(t))
+		c.add("dedup.column", "use a number, a text or a time", "column %q is %s and cannot be an id", d.Column, feature.DescribeType(t))
 	}
 	if d.Within <= 0 {
 		c.add("dedup.within", "write a duration such as 1h", "the window must be longer than 0, not %v", d.Within)
-	} else if tile, near := Tile(d.Within); tile == 0 {
+	} else if tile, near := DefaultTileLength(d.Within); tile == 0 {
 		c.add("dedup.within", "write "+Span(near), "a window of %s cannot be divided into tiles", Span(d.Within))
 	}
 }

@@ -18,8 +18,8 @@
 // added in log order.
 //
 // Windows over the label hold only labels that have arrived (labels.go), and may be measured in rows instead of time
-// (ring.go). Histories, and the lag, first and last of a text column, store values with their times instead of tiles
+// (label_ring.go). Histories, and the lag, first and last of a text column, store values with their times instead of tiles
 // (history.go). A job with dedup counts only the first row of each id (dedup.go). In a job with updates.id, a
 // later record of a row gets the aggregates of its first record (updates.go). The lanes of a job share its pages
-// (earlier.go).
+// (earlier_lanes.go).
 package windowed

@@ -15,7 +15,7 @@ func (m *Pages) Expire(now int64) {
 // had a wrong time.
 func (t *table) expire(now int64) {
 	if now >= t.swept+t.horizon/4 || now < t.swept-t.horizon {
-		t.drop(func(until int64) bool { return until < now })
+		t.dropPagesIf(func(until int64) bool { return until < now })
 		t.swept = now
 	}
 }

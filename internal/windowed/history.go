@@ -19,7 +19,7 @@ import (
 //
 //	the number of slots in use | 1 if an older value was dropped | the slots
 //
-// A slot has the milliseconds since the page's start in two words, and then the value (values.go).
+// A slot has the milliseconds since the page's start in two words, and then the value (history_values.go).
 
 const (
 	// MaxRecent is the largest n of a history. It is limited because a worker pulls and pushes a key's whole page with
@@ -40,11 +40,11 @@ const (
 	waitingSlots = 64
 )
 
-// history describes the page layout of a history group. Times are in milliseconds.
-type history struct {
-	of     measure // the measure that supplies the values; its kind is keepRecent, keepLag, keepFirst or keepLast
-	n      int     // maximum number of values per row
-	bytes  int     // maximum length of a text, in bytes; 0 for numbers
+// historyLayout describes the page layout of a history group. Times are in milliseconds.
+type historyLayout struct {
+	of     pageSection // the measure that supplies the values; its kind is keepRecent, keepLag, keepFirst or keepLast
+	n      int         // maximum number of values per row
+	bytes  int         // maximum length of a text, in bytes; 0 for numbers
 	slots  int
 	width  int // number of words per slot
 	within int64
@@ -54,15 +54,15 @@ type history struct {
 }
 
 // isText reports whether values of type t are text or bytes. t may be nil.
-func isText(t arrow.DataType) bool { return t != nil && feature.Text(t) }
+func isText(t arrow.DataType) bool { return t != nil && feature.IsText(t) }
 
 // historyType returns the type of a column that is kept in a history, or nil for any other column.
 func historyType(s *tidemill.Spec, m *tidemill.MemorySpec, x tidemill.Measure, schema *arrow.Schema) arrow.DataType {
 	switch keeps[x.Kind] {
 	case keepRecent:
-		return arrow.ListOf(valueType(typeOf(x.Of, s.Stream.Topic, schema)))
+		return arrow.ListOf(valueType(argumentType(x.Of, s.Stream.Topic, schema)))
 	case keepLag, keepFirst, keepLast:
-		if of := typeOf(x.Of, s.Stream.Topic, schema); isText(of) && !ofLabel(s, m) {
+		if of := argumentType(x.Of, s.Stream.Topic, schema); isText(of) && !ofLabel(s, m) {
 			return valueType(of)
 		}
 	}
@@ -72,16 +72,16 @@ func historyType(s *tidemill.Spec, m *tidemill.MemorySpec, x tidemill.Measure, s
 // addHistory adds the group of a column that is kept in a history.
 func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bool) error {
 	x, topic := m.Measures()[0], p.spec.Stream.Topic
-	h := &history{of: measure{column: x.Of, keep: keeps[x.Kind], nulls: !x.Known}, n: 1, slots: 1 + lateSlots, width: timeWords + 3, within: m.Within.Milliseconds(), tile: 1}
-	if n := Expression(x.Of, topic, schema); n != nil {
+	h := &historyLayout{of: pageSection{column: x.Of, keep: keeps[x.Kind], nulls: !x.Known}, n: 1, slots: 1 + lateSlots, width: timeWords + 3, within: m.Within.Milliseconds(), tile: 1}
+	if n := ParseArgument(x.Of, topic, schema); n != nil {
 		var err error
 		if h.of.of, err = expr.Compile(n, schema, p.spec.Rules); err != nil {
 			return err
 		}
 		h.of.column = "(" + n.String() + ")"
 	}
-	t := typeOf(x.Of, topic, schema)
-	h.of.whole = feature.Whole(t)
+	t := argumentType(x.Of, topic, schema)
+	h.of.whole = feature.IsIntegral(t)
 	if isText(t) {
 		h.bytes = cmp.Or(m.MaxBytes, DefaultBytes)
 		h.width = timeWords + textWords(h.bytes)
@@ -97,7 +97,7 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 	}
 	switch {
 	case h.of.keep != keepRecent: // use the same tiled window as lag, first or last of a numeric column
-		tile, _ := Tile(m.Within)
+		tile, _ := DefaultTileLength(m.Within)
 		h.tile = cmp.Or(m.Tile, tile).Milliseconds()
 		if h.age > 0 {
 			h.slots = 2 + waitingSlots
@@ -112,64 +112,64 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 		h.slots = int(pageTiles * tiles)
 	}
 	p.columns = append(p.columns, column{name: m.Name, kind: kindKept, group: len(p.groups)})
-	p.groups = append(p.groups, group{by: m.By, tile: tiles * h.tile, label: label, history: h})
+	p.groups = append(p.groups, aggregateGroup{by: m.By, tile: tiles * h.tile, label: label, history: h})
 	return nil
 }
 
-// meaning returns a text that lists all settings that determine the content of a history's pages. The text is hashed
+// settingsSignature returns a text that lists all settings that determine the content of a history's pages. The text is hashed
 // into the page ids. It includes the column's name, so that two identical columns get separate pages.
-func (h *history) meaning(name string, t arrow.DataType) string {
+func (h *historyLayout) settingsSignature(name string, t arrow.DataType) string {
 	return fmt.Sprintf(" history %q %v %q %d %v %d %d %d %d %d", name, t, h.of.column, h.of.keep, h.of.nulls, h.n, h.slots, h.bytes, h.tile, h.age)
 }
 
-// window returns the times of the oldest and the newest value that a row reads.
-func (h *history) window(ms int64) (from, to int64) {
-	tile := floor(ms-h.age+h.ties, h.tile)
+// timeRange returns the times of the oldest and the newest value that a row reads.
+func (h *historyLayout) timeRange(ms int64) (from, to int64) {
+	tile := floorDiv(ms-h.age+h.ties, h.tile)
 	if h.of.keep == keepFirst && h.age == 0 { // each tile holds one value, from its first row in log order
 		return tile*h.tile - h.within, (tile+1)*h.tile - 1
 	}
 	return tile*h.tile - h.within, ms - h.age
 }
 
-// span returns the pages that a row at time ms reads and writes in the history's group.
-func (h *history) span(g *group, ms int64) labelSpan {
+// pageRangeAt returns the pages that a row at time ms reads and writes in the history's group.
+func (h *historyLayout) pageRangeAt(g *aggregateGroup, ms int64) labelSpan {
 	period := pageTiles * g.tile
-	from, to := h.window(ms)
-	own := floor(ms, period)
-	return labelSpan{own: own, slot: ms - own*period, first: floor(from, period), last: floor(to, period)}
+	from, to := h.timeRange(ms)
+	own := floorDiv(ms, period)
+	return labelSpan{own: own, slot: ms - own*period, first: floorDiv(from, period), last: floorDiv(to, period)}
 }
 
 // slot returns slot k of a page.
-func (h *history) slot(page []float32, k int) []float32 {
+func (h *historyLayout) slot(page []float32, k int) []float32 {
 	return page[historyHead+k*h.width:][:h.width]
 }
 
-// timeOf returns the time of a slot, counted from its page's start.
-func timeOf(slot []float32) int64 { return int64(slot[0]) + int64(slot[1])*high }
+// slotTime returns the time of a slot, counted from its page's start.
+func slotTime(slot []float32) int64 { return int64(slot[0]) + int64(slot[1])*high }
 
-// later returns the number of values in a page that are newer than ms.
-func (h *history) later(page []float32, ms int64) (k int) {
-	for k < int(page[0]) && timeOf(h.slot(page, k)) > ms {
+// countNewerValues returns the number of values in a page that are newer than ms.
+func (h *historyLayout) countNewerValues(page []float32, ms int64) (k int) {
+	for k < int(page[0]) && slotTime(h.slot(page, k)) > ms {
 		k++
 	}
 	return k
 }
 
 // add adds the value of row i to a page. ms is the row's time, counted from the page's start.
-func (h *history) add(page []float32, ms int64, v *values, i int) {
+func (h *historyLayout) add(page []float32, ms int64, v *historyValues, i int) {
 	if v.null[i] && !h.of.nulls {
 		return
 	}
-	used, at := int(page[0]), h.later(page, ms)
+	used, at := int(page[0]), h.countNewerValues(page, ms)
 	if h.of.keep == keepFirst {
-		if k := h.later(page, (ms/h.tile+1)*h.tile-1); k < used && timeOf(h.slot(page, k))/h.tile == ms/h.tile {
+		if k := h.countNewerValues(page, (ms/h.tile+1)*h.tile-1); k < used && slotTime(h.slot(page, k))/h.tile == ms/h.tile {
 			return
 		}
 	}
 	gone := used // index of the slot that is overwritten
 	if used < h.slots {
 		page[0]++
-	} else if gone = h.victim(page, ms); gone == used-1 {
+	} else if gone = h.slotToEvict(page, ms); gone == used-1 {
 		page[1] = 1
 	}
 	if gone < at {
@@ -181,24 +181,24 @@ func (h *history) add(page []float32, ms int64, v *values, i int) {
 	v.put(slot[timeWords:], i)
 }
 
-// victim returns the slot to evict from a full page for a new value at time ms. Normally that is the oldest slot. If
+// slotToEvict returns the slot to evict from a full page for a new value at time ms. Normally that is the oldest slot. If
 // too many values are younger than label.delay, rows still need the oldest, so a younger value is evicted. The newest n
 // values stay, and so do the oldest, which rows will read next.
-func (h *history) victim(page []float32, ms int64) int {
-	if h.age > 0 && h.later(page, ms-h.age) >= h.slots-h.n {
+func (h *historyLayout) slotToEvict(page []float32, ms int64) int {
+	if h.age > 0 && h.countNewerValues(page, ms-h.age) >= h.slots-h.n {
 		return h.n - 1
 	}
 	return h.slots - 1
 }
 
-// read computes the value of row i, which must not have been added yet, and reports whether it is non-null. pages
+// computeRowValue computes the value of row i, which must not have been added yet, and reports whether it is non-null. pages
 // starts at page number first, and has nil for missing pages.
-func (h *history) read(g *group, to *listed, pages [][]float32, first, ms int64, v *values, i int) bool {
+func (h *historyLayout) computeRowValue(g *aggregateGroup, to *historyBuilder, pages [][]float32, first, ms int64, v *historyValues, i int) bool {
 	own := !g.label && (h.of.keep == keepLast || h.of.keep == keepFirst) && (h.of.nulls || !v.null[i])
 	if own && h.of.keep == keepLast {
 		return to.addOwn(v, i)
 	}
-	from, newest := h.window(ms)
+	from, newest := h.timeRange(ms)
 	var found []float32
 	n := 0
 scan:
@@ -207,9 +207,9 @@ scan:
 		if page == nil {
 			continue
 		}
-		for k := h.later(page, newest-start); k < int(page[0]); k++ {
+		for k := h.countNewerValues(page, newest-start); k < int(page[0]); k++ {
 			slot := h.slot(page, k)
-			if timeOf(slot) < from-start {
+			if slotTime(slot) < from-start {
 				break scan
 			}
 			found = slot[timeWords:]
@@ -253,7 +253,7 @@ func (p *Plan) prepareHistory(m *batchState, k int, rows arrow.RecordBatch, labe
 func (p *Plan) readHistory(m *batchState, k, i int, x labelSpan, pages [][]float32) {
 	g := &p.groups[k]
 	to := &m.outputs[g.columns[0]]
-	to.valid[i] = g.history.read(g, &to.list, pages, x.first, m.times[i], &m.groups[k].history, i)
+	to.valid[i] = g.history.computeRowValue(g, &to.list, pages, x.first, m.times[i], &m.groups[k].history, i)
 	to.list.endRow()
 }
 

@@ -24,7 +24,7 @@ func keyExpression(s *tidemill.Spec, by string, schema *arrow.Schema) *expr.Node
 	}
 	at := slices.IndexFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == by && m.Expr != "" })
 	if at < 0 {
-		return Expression(by, s.Stream.Topic, schema)
+		return ParseArgument(by, s.Stream.Topic, schema)
 	}
 	n, err := expr.Parse(s.Columns[at].Expr, s.Stream.Topic)
 	if err != nil {
@@ -46,7 +46,7 @@ func KeyColumns(s *tidemill.Spec, by []string, schema *arrow.Schema) (names []st
 }
 
 // compileKeys compiles the computed parts of a group's key.
-func (g *group) compileKeys(s *tidemill.Spec, schema *arrow.Schema) (err error) {
+func (g *aggregateGroup) compileKeys(s *tidemill.Spec, schema *arrow.Schema) (err error) {
 	for k, name := range g.by {
 		n := keyExpression(s, name, schema)
 		if n == nil {
@@ -63,17 +63,17 @@ func (g *group) compileKeys(s *tidemill.Spec, schema *arrow.Schema) (err error) 
 }
 
 // keyMeanings returns the canonical text of each computed part of a group's key.
-func (p *Plan) keyMeanings(g *group) (texts []string) {
+func (p *Plan) keyMeanings(g *aggregateGroup) (texts []string) {
 	for k, name := range g.by {
 		if g.computed[k] != nil {
-			texts = append(texts, keyExpression(p.spec, name, nil).Meaning())
+			texts = append(texts, keyExpression(p.spec, name, nil).CanonicalForm())
 		}
 	}
 	return texts
 }
 
 // keyColumns returns the topic's columns that the group's key reads.
-func (g *group) keyColumns() (names []string) {
+func (g *aggregateGroup) keyColumns() (names []string) {
 	for k, name := range g.by {
 		if g.computed != nil && g.computed[k] != nil {
 			names = append(names, g.computed[k].Columns()...)
@@ -84,9 +84,9 @@ func (g *group) keyColumns() (names []string) {
 	return names
 }
 
-// keys returns the hashed key of each row in group g. Equal values give equal keys, whatever the columns' types. Null is
+// hashKeys returns the hashed key of each row in group g. Equal values give equal keys, whatever the columns' types. Null is
 // treated as a value.
-func (r *reader) keys(g *group, seed uint64, rows arrow.RecordBatch) ([]uint64, error) {
+func (r *inputReader) hashKeys(g *aggregateGroup, seed uint64, rows arrow.RecordBatch) ([]uint64, error) {
 	n := int(rows.NumRows())
 	r.all, r.part = resize(r.all, n), resize(r.part, n)
 	for i := range r.all {
@@ -111,13 +111,13 @@ func (r *reader) keys(g *group, seed uint64, rows arrow.RecordBatch) ([]uint64, 
 }
 
 // keyColumn returns the values of part k of a group's key. The caller releases them.
-func (r *reader) keyColumn(g *group, k int, rows arrow.RecordBatch) (arrow.Array, error) {
+func (r *inputReader) keyColumn(g *aggregateGroup, k int, rows arrow.RecordBatch) (arrow.Array, error) {
 	if g.computed == nil || g.computed[k] == nil {
 		at := rows.Schema().FieldIndices(g.by[k])
 		if len(at) == 0 {
-			return nil, missing(g.by[k])
+			return nil, missingColumnError(g.by[k])
 		}
-		return r.normal(rows.Column(at[0])), nil
+		return r.normalizeMissing(rows.Column(at[0])), nil
 	}
 
 	program := g.computed[k]
@@ -132,13 +132,13 @@ func (r *reader) keyColumn(g *group, k int, rows arrow.RecordBatch) (arrow.Array
 		return nil, err
 	}
 	defer col.Release()
-	return r.normal(col), nil
+	return r.normalizeMissing(col), nil
 }
 
 // A SeriesReader reads which series each row belongs to. It is not safe for concurrent use.
 type SeriesReader struct {
-	key    group
-	reader reader
+	key    aggregateGroup
+	reader inputReader
 	clock  *feature.Clock // nil if the job has no time column
 	zone   *zone.Clock
 }
@@ -163,11 +163,11 @@ func NewSeriesReader(s *tidemill.Spec, schema *arrow.Schema) (*SeriesReader, err
 
 	for _, name := range KeyColumns(s, by, schema) {
 		if !schema.HasField(name) {
-			return nil, missing(name)
+			return nil, missingColumnError(name)
 		}
 	}
-	r := &SeriesReader{key: group{by: by}, reader: reader{rules: s.Rules}}
-	if feature.Extend(s, schema).HasField(s.Time.Column) {
+	r := &SeriesReader{key: aggregateGroup{by: by}, reader: inputReader{rules: s.Rules}}
+	if feature.ExtendSchema(s, schema).HasField(s.Time.Column) {
 		r.clock = feature.NewClock(s, schema)
 	}
 	r.zone, _ = zone.New(s.Time.Zone) // submit has checked the zone
@@ -181,9 +181,9 @@ func (r *SeriesReader) Read(rows arrow.RecordBatch) (keys []uint64, local []int6
 		local = r.clock.Times(nil, rows)
 	}
 	for i, ms := range local {
-		local[i] = series.Local(r.zone, ms)
+		local[i] = series.ToLocalMillis(r.zone, ms)
 	}
-	keys, err = r.reader.keys(&r.key, 0, rows)
+	keys, err = r.reader.hashKeys(&r.key, 0, rows)
 	return keys, local, err
 }
 
@@ -193,7 +193,7 @@ func (r *SeriesReader) Name(rows arrow.RecordBatch, i int) string {
 }
 
 // describeKey returns the key of row i as text, such as: store "north", product 7.
-func (r *reader) describeKey(g *group, batch arrow.RecordBatch, i int) string {
+func (r *inputReader) describeKey(g *aggregateGroup, batch arrow.RecordBatch, i int) string {
 	row := batch.NewSlice(int64(i), int64(i)+1)
 	defer row.Release()
 	var values []string
@@ -216,7 +216,7 @@ func (c *checker) key(path string, by []string) {
 		if slices.Contains(by[:k], name) {
 			c.add(at, "name it once", "column %q is in the key twice", name)
 		} else if t := c.keyType(at, name); t != nil && !feature.Keyed(t) {
-			c.add(at, "use a number, a text or a time", "column %q is %s and cannot be a key", name, feature.Holds(t))
+			c.add(at, "use a number, a text or a time", "column %q is %s and cannot be a key", name, feature.DescribeType(t))
 		}
 	}
 }
@@ -245,7 +245,7 @@ func (c *checker) keyType(path, name string) arrow.DataType {
 	case c.schema == nil:
 		return nil
 	}
-	p, bad := program(n, path, name, c.schema, c.s.Rules)
+	p, bad := compileArgument(n, path, name, c.schema, c.s.Rules)
 	if bad != nil {
 		c.add(path, bad.Remedy, "%s", bad.What)
 		return nil

@@ -21,9 +21,9 @@ import (
 // to.
 //
 // A window in event time uses tiles, and ends with the newest tile that is entirely older than the delay. All windows
-// in rows share one page, a ring of the last labels (ring.go).
+// in rows share one page, a ring of the last labels (label_ring.go).
 //
-// Without a delay, a row must not read the labels of rows with its own time (ties.go).
+// Without a delay, a row must not read the labels of rows with its own time (tied_times.go).
 //
 // A history (history.go) is also read before the current row is added to it. All histories therefore use the functions
 // in this file, whether or not they read the label.
@@ -54,7 +54,7 @@ func LabelSources(s *tidemill.Spec) []string {
 	sources := []string{s.Label.Column}
 	for i := range s.Columns {
 		if m := &s.Columns[i]; m.Expr != "" && m.Name == s.Label.Column {
-			sources = append(sources, expr.Names(m.Expr)...)
+			sources = append(sources, expr.ReferencedColumns(m.Expr)...)
 		}
 	}
 	return sources
@@ -69,7 +69,7 @@ func determinesLabel(s *tidemill.Spec, column string) bool {
 // readsLabel reports whether a column or an expression reads the label, or a column that the label is computed from.
 func readsLabel(s *tidemill.Spec, of string) bool {
 	names := []string{of}
-	if n := Expression(of, s.Stream.Topic, nil); n != nil {
+	if n := ParseArgument(of, s.Stream.Topic, nil); n != nil {
 		names = append(names, n.Columns()...)
 	}
 	sources := LabelSources(s)
@@ -82,26 +82,26 @@ func readsLabel(s *tidemill.Spec, of string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(sources, name) })
 }
 
-// labels is the part of a plan that reads the label.
-type labels struct {
-	truth   *feature.Truth
+// labelReader is the part of a plan that reads the label.
+type labelReader struct {
+	truth   *feature.LabelReader
 	sources []string // the topic's columns from which the label is derived
 	meaning string   // text that describes how values become labels; it is hashed into the page ids
 	delay   tidemill.Delay
 	age     int64 // minimum age of the labels in an event-time window, in milliseconds
 }
 
-func newLabels(s *tidemill.Spec, schema *arrow.Schema) (*labels, error) {
+func newLabels(s *tidemill.Spec, schema *arrow.Schema) (*labelReader, error) {
 	own := *s
 	own.Weight, own.Where, own.Series = "", "", tidemill.SeriesSpec{}
 	own.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Expr == "" || m.Name != s.Label.Column })
-	l := &labels{sources: []string{s.Label.Column}, delay: s.Label.Delay}
+	l := &labelReader{sources: []string{s.Label.Column}, delay: s.Label.Delay}
 	l.meaning = fmt.Sprintf("%q %q %q %q", s.Label.Column, s.Label.Type, s.Label.Positive, s.Label.Negative)
 	if s.Label.AtLeast != nil {
 		l.meaning += fmt.Sprint(" ", *s.Label.AtLeast)
 	}
 	for _, m := range own.Columns {
-		l.sources, l.meaning = expr.Names(m.Expr), l.meaning+" "+m.Expr
+		l.sources, l.meaning = expr.ReferencedColumns(m.Expr), l.meaning+" "+m.Expr
 	}
 	if edition.LabelSources.In(s.Rules) {
 		for i, name := range l.sources {
@@ -120,7 +120,7 @@ func newLabels(s *tidemill.Spec, schema *arrow.Schema) (*labels, error) {
 
 // read returns the label of each row, or NaN for a row without a label. All labels are NaN if rows lacks the label's
 // columns, as requests do.
-func (l *labels) read(rows arrow.RecordBatch) ([]float64, error) {
+func (l *labelReader) read(rows arrow.RecordBatch) ([]float64, error) {
 	if slices.ContainsFunc(l.sources, func(name string) bool { return !rows.Schema().HasField(name) }) {
 		return slices.Repeat([]float64{missingValue}, int(rows.NumRows())), nil
 	}
@@ -129,10 +129,10 @@ func (l *labels) read(rows arrow.RecordBatch) ([]float64, error) {
 }
 
 // setLabels reads the values of the measures in group g, which is over the label. A row without a label has no values.
-func (r *groupInput) setLabels(g *group, m *batchState, rows arrow.RecordBatch, labels []float64) error {
+func (r *groupInput) setLabels(g *aggregateGroup, m *batchState, rows arrow.RecordBatch, labels []float64) error {
 	r.labels = labels
 	// Rows that add nothing may lack the measures' columns, as requests do.
-	known := !m.readOnly && slices.ContainsFunc(g.measures, func(x measure) bool { return !x.label }) && slices.ContainsFunc(labels, isNumber)
+	known := !m.readOnly && slices.ContainsFunc(g.measures, func(x pageSection) bool { return !x.label }) && slices.ContainsFunc(labels, isNumber)
 	if known {
 		if err := r.readMeasures(g, rows, m.times); err != nil {
 			return err
@@ -187,9 +187,9 @@ func (x *labelSpan) page(j int) int64 {
 // ownTile returns the number of the tile that the row is added to.
 func (x *labelSpan) ownTile() int64 { return x.own*pageTiles + x.slot }
 
-// find returns the pages of table t that a row with the given key reads, and reports whether any exists. The result is
+// findPages returns the pages of table t that a row with the given key reads, and reports whether any exists. The result is
 // valid until the next call.
-func (r *groupInput) find(t *table, key uint64, x *labelSpan) (pages [][]float32, found bool) {
+func (r *groupInput) findPages(t *table, key uint64, x *labelSpan) (pages [][]float32, found bool) {
 	r.pages = resize(r.pages, x.count())
 	for j := range r.pages {
 		r.pages[j] = t.find(pageID(key, x.page(j)))
@@ -203,25 +203,25 @@ func (p *Plan) labelSpan(m *batchState, k int, ms int64) (x labelSpan) {
 	g := &p.groups[k]
 	switch {
 	case g.history != nil:
-		return g.history.span(g, ms)
+		return g.history.pageRangeAt(g, ms)
 	case g.ring > 0 || g.wait > 0:
 		return x
 	case g.series:
 		return p.seriesSpan(&m.groups[k], ms)
 	}
 
-	tile := floor(series.Local(m.groups[k].zone, ms), g.tile)
-	x.own = floor(tile, pageTiles)
+	tile := floorDiv(series.ToLocalMillis(m.groups[k].zone, ms), g.tile)
+	x.own = floorDiv(tile, pageTiles)
 	x.slot = tile - x.own*pageTiles
 	switch {
 	case g.seasonal():
 		tile -= g.skipped
 	case p.series != nil && p.series.StepMillis() >= g.tile: // a tile holds no later step, so a label that is exactly one delay old counts
-		tile = floor(ms-p.labels.age, g.tile)
+		tile = floorDiv(ms-p.labels.age, g.tile)
 	case p.labels.age > 0:
-		tile = floor(ms-p.labels.age+1, g.tile) - 1
+		tile = floorDiv(ms-p.labels.age+1, g.tile) - 1
 	}
-	x.tile, x.first, x.last = g.span(tile * g.tile)
+	x.tile, x.first, x.last = g.pageRangeAt(tile * g.tile)
 	return x
 }
 
@@ -251,24 +251,24 @@ func (p *Plan) readLabels(m *batchState, k, i int, x labelSpan, pages [][]float3
 			readRing(to, i, col, pages[0], g.ring, skip)
 		case col.kind == kindKept:
 			of := &g.measures[col.measure]
-			to.keep(i, of, of.readWindow(&g.windows[col.window], pages, x.first, x.tile, 0), m.times[i])
+			to.setFromKept(i, of, of.readWindow(&g.windows[col.window], pages, x.first, x.tile, 0), m.times[i])
 		default:
-			to.set(i, col, g.total(&g.windows[col.window], pages, x.first, x.tile))
+			to.setFromTotal(i, col, g.sumWindow(&g.windows[col.window], pages, x.first, x.tile))
 		}
 	}
 }
 
 // addLabel adds row i to its own page. It returns the number of values that were left out because they would overflow
 // the tile.
-func (g *group) addLabel(page []float32, x labelSpan, r *groupInput, i int, ms int64) int64 {
-	if g.ties > 0 && !r.repeats(i) {
+func (g *aggregateGroup) addLabel(page []float32, x labelSpan, r *groupInput, i int, ms int64) int64 {
+	if g.ties > 0 && !r.isDuplicateOrUpdate(i) {
 		g.noteTime(page, int(x.slot), ms)
 	}
-	if g.history != nil && !r.repeats(i) {
+	if g.history != nil && !r.isDuplicateOrUpdate(i) {
 		g.history.add(page, x.slot, &r.history, i)
 		return 0
 	}
-	if g.ring > 0 && !r.repeats(i) {
+	if g.ring > 0 && !r.isDuplicateOrUpdate(i) {
 		addToRing(page, g.ring, r.labels[i])
 		return 0
 	}
@@ -291,12 +291,12 @@ func (p *Plan) delayRows() int {
 func (p *Plan) ingestLabel(m *Pages, k, i int) {
 	g := &p.groups[k]
 	t, key, x := &m.tables[g.table], m.groups[k].keys[i], p.labelSpan(&m.batchState, k, m.times[i])
-	pages, _ := m.groups[k].find(t, key, &x)
+	pages, _ := m.groups[k].findPages(t, key, &x)
 	p.readLabels(&m.batchState, k, i, x, pages, p.delayRows())
 	if k == p.horizon {
 		p.ingestHorizon(m, i, x)
 	}
-	if own := t.open(pageID(key, x.own), g.until(x.own), &m.clock); own != nil {
+	if own := t.findOrCreate(pageID(key, x.own), g.pageExpiry(x.own), &m.clock); own != nil {
 		m.Beyond += g.addLabel(own, x, &m.groups[k], i, m.times[i])
 	} else {
 		m.Forgotten += int64(len(g.columns))
@@ -305,7 +305,7 @@ func (p *Plan) ingestLabel(m *Pages, k, i int) {
 
 // lookupLabel computes the columns of group k for row i without changing any page. The group must be a history or
 // aggregate the label. lookupLabel reads the first partition that has the row's key.
-func (p *Plan) lookupLabel(l *Looker, of []*Pages, k, i int) {
+func (p *Plan) lookupLabel(l *QueryBuffers, of []*Pages, k, i int) {
 	if p.repeatHistory(&l.batchState, k, i) {
 		return
 	}
@@ -320,7 +320,7 @@ func (p *Plan) lookupLabel(l *Looker, of []*Pages, k, i int) {
 	r.pages = resize(r.pages, x.count())
 	clear(r.pages)
 	for _, m := range of {
-		if _, found := r.find(&m.tables[g.table], r.keys[i], &x); found {
+		if _, found := r.findPages(&m.tables[g.table], r.keys[i], &x); found {
 			break
 		}
 	}
@@ -329,7 +329,7 @@ func (p *Plan) lookupLabel(l *Looker, of []*Pages, k, i int) {
 	if k == p.horizon {
 		newest := int64(noLabel)
 		if !g.series && l.LabelsUpTo != 0 {
-			newest = floor(l.LabelsUpTo, g.tile)
+			newest = floorDiv(l.LabelsUpTo, g.tile)
 		}
 		for _, m := range of {
 			newest = max(newest, p.newestLabel(m, everyLabel))
@@ -340,18 +340,18 @@ func (p *Plan) lookupLabel(l *Looker, of []*Pages, k, i int) {
 
 // listLabelPages lists in a all pages of group k that each row reads. The group must be a history or aggregate the
 // label.
-func (p *Plan) listLabelPages(a *Asked, k int, mix uint64) {
+func (p *Plan) listLabelPages(a *PageRequest, k int, mix uint64) {
 	g := &p.groups[k]
 	for i, ms := range a.times {
 		x := p.labelSpan(&a.batchState, k, ms)
 		for j := range x.count() {
-			a.before = append(a.before, a.sets[k].place(&a.IDs[g.table], pageID(a.groups[k].keys[i], x.page(j))^mix))
+			a.before = append(a.before, a.sets[k].findOrAdd(&a.IDs[g.table], pageID(a.groups[k].keys[i], x.page(j))^mix))
 		}
 	}
 }
 
 // answerLabels computes the columns of a group over the label or a history, from the pulled pages.
-func (p *Plan) answerLabels(a *Asked, w *answerScratch, k int, all []float32) {
+func (p *Plan) answerLabels(a *PageRequest, w *answerScratch, k int, all []float32) {
 	g := &p.groups[k]
 	dim, places := p.tables[g.table].Dim, a.before[a.begin[k]:a.begin[k+1]]
 	at := func(place int32) []float32 { return all[int(place)*dim:][:dim] }
@@ -362,13 +362,13 @@ func (p *Plan) answerLabels(a *Asked, w *answerScratch, k int, all []float32) {
 		a.groups[k].pages = pages
 		clear(pages)
 		for j, place := range places[:n] {
-			if begun(at(place)) {
+			if isPageInitialized(at(place)) {
 				pages[j] = at(place)
 			}
 		}
 		places = places[n:]
 		p.readLabels(&a.batchState, k, i, x, pages, p.delayRows())
-		own := a.open(all, dim, a.last[k*len(a.times)+i], g.until(x.own))
+		own := a.writablePage(all, dim, a.last[k*len(a.times)+i], g.pageExpiry(x.own))
 		if own == nil {
 			w.Forgotten += int64(len(g.columns))
 			continue
@@ -402,9 +402,9 @@ func (p *Plan) LabelColumns() []string {
 // no windows. Both use the same page ids as p.
 func (p *Plan) Split() (overLabel, others *Plan, err error) {
 	part := func(label bool) (*Plan, error) {
-		s := Keeping(p.spec, func(m *tidemill.MemorySpec) bool { return OverLabel(p.spec, m) == label })
+		s := FilterAggregates(p.spec, func(m *tidemill.MemorySpec) bool { return OverLabel(p.spec, m) == label })
 		plan, err := Compile(s, arrow.NewSchema(p.schema.Fields()[:p.base], nil), nil)
-		if err != nil || !plan.Aggregates() {
+		if err != nil || !plan.HasAggregates() {
 			return nil, err
 		}
 		return plan, nil

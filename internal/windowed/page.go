@@ -26,7 +26,7 @@ const (
 type Pages struct {
 	batchState
 	tables []table // page storage, one entry per table of the plan
-	clock  clock
+	clock  medianClock
 
 	labelled labelledTiles // the newest labels of the plan's horizon group
 	series   int           // index of the table of the job's series; -1 if there is none
@@ -43,9 +43,9 @@ func Limit(s *tidemill.Spec) int {
 	return mostPages
 }
 
-// Pages returns the empty state before a log's first row, with the job's limit. When a table is full, its expired pages
+// NewPages returns the empty state before a log's first row, with the job's limit. When a table is full, its expired pages
 // are evicted.
-func (p *Plan) Pages() *Pages { return p.PagesUpTo(Limit(p.spec)) }
+func (p *Plan) NewPages() *Pages { return p.PagesUpTo(Limit(p.spec)) }
 
 // PagesUpTo is like Pages, but with another limit. The aggregates may then differ from the job's.
 func (p *Plan) PagesUpTo(most int) *Pages {
@@ -62,20 +62,20 @@ func (p *Plan) PagesUpTo(most int) *Pages {
 
 const minTime = -1 << 62
 
-// clock estimates a log's current event time as the median time of its latest rows, so a few wrong timestamps do not
+// medianClock estimates a log's current event time as the median time of its latest rows, so a few wrong timestamps do not
 // move it.
-type clock struct {
+type medianClock struct {
 	recent [256]int64
 	rows   int64 // number of rows seen so far
 }
 
 // observe records a row's time.
-func (c *clock) observe(ms int64) {
+func (c *medianClock) observe(ms int64) {
 	c.recent[c.rows%int64(len(c.recent))] = ms
 	c.rows++
 }
 
-func (c *clock) now() int64 {
+func (c *medianClock) now() int64 {
 	recent := slices.Clone(c.recent[:min(c.rows, int64(len(c.recent)))])
 	slices.Sort(recent)
 	return recent[len(recent)/2]
@@ -112,12 +112,12 @@ func (t *table) page(at uint32) []float32 {
 	return t.chunks[at/chunkPages][lo : lo+t.words : lo+t.words]
 }
 
-// open returns the page with the given id, creating it if needed. It returns nil if the table is full.
-func (t *table) open(id uint64, until int64, c *clock) []float32 {
+// findOrCreate returns the page with the given id, creating it if needed. It returns nil if the table is full.
+func (t *table) findOrCreate(id uint64, until int64, c *medianClock) []float32 {
 	if p := t.find(id); p != nil {
 		return p
 	}
-	if len(t.index) >= t.limit && !t.sweep(c) {
+	if len(t.index) >= t.limit && !t.evictExpired(c) {
 		return nil
 	}
 	var at uint32
@@ -135,23 +135,23 @@ func (t *table) open(id uint64, until int64, c *clock) []float32 {
 	return t.page(at)
 }
 
-// sweep evicts expired pages, and reports whether the table now has space. It depends only on the rows seen, so a
+// evictExpired evicts expired pages, and reports whether the table now has space. It depends only on the rows seen, so a
 // replay evicts at the same row.
-func (t *table) sweep(c *clock) bool {
+func (t *table) evictExpired(c *medianClock) bool {
 	if c.rows == 0 || c.rows < t.next {
 		return false
 	}
 	now := c.now()
-	t.drop(func(until int64) bool { return until < now })
+	t.dropPagesIf(func(until int64) bool { return until < now })
 	t.swept = max(t.swept, now)
 	if len(t.index) > t.limit/2 { // the table is still over half full, so also evict pages created by timestamps far in the future
-		t.drop(func(until int64) bool { return until > now+pageTiles*t.horizon })
+		t.dropPagesIf(func(until int64) bool { return until > now+pageTiles*t.horizon })
 	}
 	t.next = c.rows + int64(t.limit/8)
 	return len(t.index) < t.limit
 }
 
-func (t *table) drop(old func(until int64) bool) {
+func (t *table) dropPagesIf(old func(until int64) bool) {
 	for id, at := range t.index {
 		if old(t.until[at]) {
 			delete(t.index, id)
@@ -163,8 +163,8 @@ func (t *table) drop(old func(until int64) bool) {
 // high is the weight of the upper word of a sum. A sum is stored in two float32 words, as upper*high + lower.
 const high = 1 << 24
 
-// sumOf reads a sum from its two words.
-func sumOf(w []float32) float64 { return float64(w[0])*high + float64(w[1]) }
+// readSum reads a sum from its two words.
+func readSum(w []float32) float64 { return float64(w[0])*high + float64(w[1]) }
 
 // setSum stores a sum in two words. Integers below 2⁴⁸ are exact. Any other number keeps 48 significant bits, whatever
 // its magnitude.

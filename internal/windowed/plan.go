@@ -22,22 +22,22 @@ type Plan struct {
 	schema  *arrow.Schema  // the topic's schema, followed by the aggregate columns
 	base    int            // number of leading fields in schema that belong to the topic
 	time    *feature.Clock // reads the event times; nil if no window is in event time
-	labels  *labels        // reads the labels; nil if no window is over the label
+	labels  *labelReader   // reads the labels; nil if no window is over the label
 	slack   time.Duration  // how late a row may arrive (time.max_out_of_order)
 	counts  string         // describes which rows are counted and by which time column, for comparing plans
 	counted *condition     // selects the rows that windows read
 	trained *condition     // selects the rows that the job trains on; it differs from counted only with updates.id
 	series  *series.Layout // nil if the job has no series
-	horizon int            // index of the group that decides whether a row is beyond the label delay (horizon.go); -1 if there is none
+	horizon int            // index of the group that decides whether a row is beyond the label delay (label_horizon.go); -1 if there is none
 	columns []column
-	groups  []group
+	groups  []aggregateGroup
 	tables  []Table
 }
 
-type kind uint8
+type aggregateKind uint8
 
 const (
-	kindCount kind = iota
+	kindCount aggregateKind = iota
 	kindSum
 	kindMean
 	kindKept // a stored value, such as a minimum; measure.keep selects the value
@@ -46,15 +46,15 @@ const (
 // column is one aggregate column of a plan.
 type column struct {
 	name     string
-	kind     kind
+	kind     aggregateKind
 	group    int
-	measure  int   // index into the group's measures
-	tiles    int64 // number of tiles that the window covers before the row's own
-	whole    bool  // whether the column's sum is an integer
-	window   int   // index into the group's windows
-	rows     int   // window length, if it is measured in rows; the fields measure and window are then unused
-	keep     keep  // which value to keep, if the window is measured in rows
-	forecast int   // index of the column in seriesColumns, in the group of a job's series
+	measure  int           // index into the group's measures
+	tiles    int64         // number of tiles that the window covers before the row's own
+	whole    bool          // whether the column's sum is an integer
+	window   int           // index into the group's windows
+	rows     int           // window length, if it is measured in rows; the fields measure and window are then unused
+	keep     keptValueKind // which value to keep, if the window is measured in rows
+	forecast int           // index of the column in seriesColumns, in the group of a job's series
 }
 
 // window is a measure over a given number of tiles. Columns share it if they differ only in kind, such as the sum and
@@ -66,8 +66,8 @@ type window struct {
 	ahead   int64 // number of tiles that the window covers after the row's own
 }
 
-// group is the set of aggregates with the same key columns and tile length. They share pages.
-type group struct {
+// aggregateGroup is the set of aggregates with the same key columns and tile length. They share pages.
+type aggregateGroup struct {
 	by       []string
 	computed []*expr.Program // the expression of each key in by, or nil for a column of the topic; nil if there are none
 	tile     int64           // tile length, in milliseconds
@@ -75,44 +75,46 @@ type group struct {
 	ahead    int64           // as in window; only a group that counts ids looks ahead
 	horizon  int64           // how long after its end a page is still read, in milliseconds
 	seed     uint64
-	measures []measure
+	measures []pageSection
 	words    int // number of float32 words per page, excluding the two at its end that hold the expiry time and the owner
 	table    int // index into the plan's tables
 	columns  []int
 	windows  []window
-	ids      bool     // whether the group counts row ids for dedup
-	label    bool     // whether the group's windows aggregate the label
-	ring     int      // number of ring slots if the windows are in rows, in which case there are no tiles
-	history  *history // layout of a history group; nil for other groups
-	ties     int      // offset of the words that hide rows with equal times (ties.go); 0 if there are none
-	series   bool     // whether the group holds the labels of the job's series (series.go)
-	skipped  int64    // number of periods before the row at which a seasonal group's windows end (season.go); 0 for other groups
-	wait     int64    // how long a first record is remembered, in milliseconds (updates.go); 0 for other groups
+	ids      bool           // whether the group counts row ids for dedup
+	label    bool           // whether the group's windows aggregate the label
+	ring     int            // number of ring slots if the windows are in rows, in which case there are no tiles
+	history  *historyLayout // layout of a history group; nil for other groups
+	ties     int            // offset of the words that hide rows with equal times (tied_times.go); 0 if there are none
+	series   bool           // whether the group holds the labels of the job's series (series.go)
+	skipped  int64          // number of periods before the row at which a seasonal group's windows end (season.go); 0 for other groups
+	wait     int64          // how long a first record is remembered, in milliseconds (updates.go); 0 for other groups
 }
 
 // readsFirst reports whether a row reads the group's pages before it is added to one. labels.go has the steps for such groups.
-func (g *group) readsFirst() bool { return g.label || g.history != nil || g.wait > 0 || g.seasonal() }
+func (g *aggregateGroup) readsFirst() bool {
+	return g.label || g.history != nil || g.wait > 0 || g.seasonal()
+}
 
-// measure is the part of a page for one input column. For each tile it holds the number of values and, if a column
+// pageSection is the part of a page for one input column. For each tile it holds the number of values and, if a column
 // needs it, their sum.
-type measure struct {
+type pageSection struct {
 	column string        // name of the input column; "*" counts rows
 	of     *expr.Program // expression that computes the input; nil for a column of the topic
 	summed bool
 	whole  bool
 	at     int // offset of the measure's first word in a page
-	keep   keep
+	keep   keptValueKind
 	label  bool // whether the input is the label itself
 	nulls  bool // whether null values are kept instead of skipped
 
-	ordered bool // whether the rows within a tile are ordered by event time (order.go)
+	ordered bool // whether the rows within a tile are ordered by event time (lag_since.go)
 }
 
 // Compile checks the windowed aggregates of s against a topic's schema and returns their plan. place maps a path in the
 // spec to its file position. If place is nil, errors name the path instead.
 func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tidemill.Place) (*Plan, error) {
 	var errs []error
-	for _, p := range check(s, schema) {
+	for _, p := range findProblems(s, schema) {
 		e := &tidemill.InputError{What: p.Path + ": " + p.What, Remedy: p.Remedy}
 		if place != nil {
 			e.Place, e.What = place(p.Path), p.What
@@ -122,11 +124,11 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 	if errs != nil {
 		return nil, errors.Join(errs...)
 	}
-	p := &Plan{spec: s, schema: Extend(s, schema), base: schema.NumFields(), slack: s.Time.MaxOutOfOrder, series: series.Of(s)}
-	if Timed(s) {
+	p := &Plan{spec: s, schema: ExtendSchema(s, schema), base: schema.NumFields(), slack: s.Time.MaxOutOfOrder, series: series.LayoutOf(s)}
+	if NeedsEventTime(s) {
 		p.time = feature.NewClock(s, schema)
 	}
-	if Needed(s) {
+	if KeepsKeyState(s) {
 		p.counts = fmt.Sprintf("%q %q %q %q %v", s.Time.Column, feature.Expressions(s)[s.Time.Column], s.Time.Zone, s.Where, s.Dedup)
 	}
 	p.trained = newCondition(s, s.Where, schema)
@@ -134,7 +136,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 	if HasUpdates(s) {
 		p.counted = newCondition(s, s.Updates.Where, schema)
 	}
-	found, columns := places{}, columnsOf(s)
+	found, columns := indexByDescription{}, columnsWithDedup(s)
 	for i := range columns {
 		if m := &columns[i]; m.Expr == "" && !schema.HasField(m.Name) {
 			if err := p.add(m, s.Stream.Topic, schema, found); err != nil {
@@ -161,7 +163,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 		}
 		p.layOut(&p.groups[i])
 	}
-	if HasUpdates(s) && p.Aggregates() {
+	if HasUpdates(s) && p.HasAggregates() {
 		p.addUpdates()
 	}
 	p.assignTables()
@@ -169,21 +171,21 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 	return p, nil
 }
 
-// Timed reports whether the windows of s need the rows' event time.
-func Timed(s *tidemill.Spec) bool {
-	return timed(columnsOf(s)) || s.Remembers() && hidesTies(s) || HasUpdates(s)
+// NeedsEventTime reports whether the windows of s need the rows' event time.
+func NeedsEventTime(s *tidemill.Spec) bool {
+	return anyNeedsEventTime(columnsWithDedup(s)) || s.Remembers() && hidesTies(s) || HasUpdates(s)
 }
 
-func timed(columns []tidemill.MemorySpec) bool {
+func anyNeedsEventTime(columns []tidemill.MemorySpec) bool {
 	return slices.ContainsFunc(columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && m.Rows == 0 })
 }
 
-// places maps the description of each group, measure and window to its index while a plan is compiled.
-type places map[string]int
+// indexByDescription maps the description of each group, measure and window to its index while a plan is compiled.
+type indexByDescription map[string]int
 
 // indexOf returns the index for the formatted description. A description that is not yet in the map gets the index
 // given as the first argument.
-func (p places) indexOf(next int, format string, args ...any) int {
+func (p indexByDescription) indexOf(next int, format string, args ...any) int {
 	key := fmt.Sprintf(format, args...)
 	if _, ok := p[key]; !ok {
 		p[key] = next
@@ -195,7 +197,7 @@ func (p places) indexOf(next int, format string, args ...any) int {
 func (p *Plan) assignTables() {
 	for i := range p.groups {
 		g := &p.groups[i]
-		g.horizon = p.reach(g) + g.tile + p.slack.Milliseconds()
+		g.horizon = p.lookbackMillis(g) + g.tile + p.slack.Milliseconds()
 		name, lasts := fmt.Sprintf("memory.%d", g.words), (pageTiles*g.tile+g.horizon)/hour+1
 		switch {
 		case g.ids:
@@ -229,7 +231,7 @@ func (p *Plan) assignTables() {
 func (p *Plan) Tables() []Table { return p.tables }
 
 // add adds an aggregate column to the plan, creating its group and measure if needed.
-func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, found places) error {
+func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, found indexByDescription) error {
 	c := column{name: m.Name}
 	x := m.Measures()[0]
 	of, keeps := x.Of, keeps[x.Kind]
@@ -257,7 +259,7 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 	}
 	if m.Rows > 0 {
 		if c.group = found.indexOf(len(p.groups), "ring"); c.group == len(p.groups) {
-			p.groups = append(p.groups, group{label: true})
+			p.groups = append(p.groups, aggregateGroup{label: true})
 		}
 		g := &p.groups[c.group]
 		c.rows, c.keep, g.ring = m.Rows, keeps, max(g.ring, m.Rows+int(p.labels.delay.Rows))
@@ -266,7 +268,7 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 	}
 	tile := m.Tile
 	if tile == 0 {
-		tile, _ = Tile(m.Within)
+		tile, _ = DefaultTileLength(m.Within)
 	}
 	skipped := int64(0)
 	if m.Period > 0 {
@@ -276,7 +278,7 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 	var computed *expr.Program
 	x.Known = x.Known || label // skip rows without a label
 	itself := ofLabel(p.spec, m)
-	switch n := Expression(of, topic, schema); {
+	switch n := ParseArgument(of, topic, schema); {
 	case itself:
 	case n != nil:
 		var err error
@@ -284,20 +286,20 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 			return err
 		}
 		of = "(" + n.String() + ")" // name the expression canonically: the same for all spellings, and unlike any column name
-		c.whole = feature.Whole(computed.Type.Arrow())
+		c.whole = feature.IsIntegral(computed.Type.Arrow())
 	default:
-		c.whole = of == AllRows || feature.Whole(schema.Field(schema.FieldIndices(of)[0]).Type)
+		c.whole = of == AllRows || feature.IsIntegral(schema.Field(schema.FieldIndices(of)[0]).Type)
 	}
 	ids := m.Name == feature.CopiesColumn && p.spec.Dedup.Column != ""
 	if c.group = found.indexOf(len(p.groups), "group %d %q %v %v %d", tile.Milliseconds(), m.By, label, ids, skipped); c.group == len(p.groups) {
-		p.groups = append(p.groups, group{by: m.By, tile: tile.Milliseconds(), label: label, ids: ids, skipped: skipped})
+		p.groups = append(p.groups, aggregateGroup{by: m.By, tile: tile.Milliseconds(), label: label, ids: ids, skipped: skipped})
 	}
 	g := &p.groups[c.group]
 	if m.Name == feature.CopiesColumn && edition.EarlierRepeats.In(p.spec.Rules) {
 		g.ahead = c.tiles
 	}
 	if c.measure = found.indexOf(len(g.measures), "measure %d %q %d %v", c.group, of, keeps, x.Known); c.measure == len(g.measures) {
-		g.measures = append(g.measures, measure{column: of, of: computed, whole: c.whole, keep: keeps, label: itself, nulls: !x.Known})
+		g.measures = append(g.measures, pageSection{column: of, of: computed, whole: c.whole, keep: keeps, label: itself, nulls: !x.Known})
 	}
 	g.measures[c.measure].summed = g.measures[c.measure].summed || c.kind == kindSum || c.kind == kindMean
 	p.columns = append(p.columns, c)
@@ -306,7 +308,7 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 
 // layOut assigns the group's measures their offsets in a page, and computes the group's seed. The seed is a hash of all
 // settings that determine the meaning of a page.
-func (p *Plan) layOut(g *group) {
+func (p *Plan) layOut(g *aggregateGroup) {
 	what := fmt.Appendf(nil, "%q %d", g.by, g.tile)
 	if g.ids {
 		what = append(what, " ids"...)
@@ -325,7 +327,7 @@ func (p *Plan) layOut(g *group) {
 	}
 	if h := g.history; h != nil {
 		g.words = historyHead + h.slots*h.width
-		what = append(what, h.meaning(p.columns[g.columns[0]].name, p.schema.Field(p.base+g.columns[0]).Type)...)
+		what = append(what, h.settingsSignature(p.columns[g.columns[0]].name, p.schema.Field(p.base+g.columns[0]).Type)...)
 	}
 	for i := range g.measures {
 		m := &g.measures[i]
@@ -334,7 +336,7 @@ func (p *Plan) layOut(g *group) {
 		if m.summed {
 			g.words += 2 * pageTiles
 		}
-		g.words += pageTiles * m.words()
+		g.words += pageTiles * m.wordsPerTile()
 		what = fmt.Appendf(what, " %q %v %v", m.column, m.summed, m.whole)
 		if m.keep != keepNone {
 			what = fmt.Appendf(what, " %d %v", m.keep, m.nulls)
@@ -356,8 +358,8 @@ func (p *Plan) layOut(g *group) {
 // Schema returns the topic's schema, extended by the aggregate columns.
 func (p *Plan) Schema() *arrow.Schema { return p.schema }
 
-// Made returns the names of the aggregate columns that the plan computes. It omits columns that the topic already has.
-func (p *Plan) Made() []string {
+// OutputColumnNames returns the names of the aggregate columns that the plan computes. It omits columns that the topic already has.
+func (p *Plan) OutputColumnNames() []string {
 	var names []string
 	for i := range p.columns {
 		names = append(names, p.columns[i].name)
@@ -365,13 +367,13 @@ func (p *Plan) Made() []string {
 	return names
 }
 
-// reach returns how far a group looks back in event time, in milliseconds.
-func (p *Plan) reach(g *group) int64 {
+// lookbackMillis returns how far a group looks back in event time, in milliseconds.
+func (p *Plan) lookbackMillis(g *aggregateGroup) int64 {
 	if g.wait > 0 {
 		return g.wait
 	}
 	if g.series {
-		return p.series.Reach().Milliseconds()
+		return p.series.Lookback().Milliseconds()
 	}
 	if g.seasonal() { // local time is less than a day from UTC
 		return (g.tiles+g.skipped)*g.tile + day.Milliseconds()
@@ -385,25 +387,25 @@ func (p *Plan) reach(g *group) int64 {
 	return g.tiles * g.tile
 }
 
-// Reach returns how far the plan looks back, as text such as "7d" or "50 rows".
-func (p *Plan) Reach() string {
-	if p.Longest() == 0 {
+// LookbackText returns how far the plan looks back, as text such as "7d" or "50 rows".
+func (p *Plan) LookbackText() string {
+	if p.MaxLookback() == 0 {
 		return fmt.Sprintf("%d rows", p.RowsBack())
 	}
-	return Span(p.Longest())
+	return Span(p.MaxLookback())
 }
 
-// Clock returns the reader of the rows' event times, or nil if the plan needs none.
-func (p *Plan) Clock() *feature.Clock { return p.time }
+// EventTimeReader returns the reader of the rows' event times, or nil if the plan needs none.
+func (p *Plan) EventTimeReader() *feature.Clock { return p.time }
 
-// Timed reports whether the plan needs the rows' event time. It does not if all windows are in rows.
-func (p *Plan) Timed() bool { return p.time != nil }
+// NeedsEventTime reports whether the plan needs the rows' event time. It does not if all windows are in rows.
+func (p *Plan) NeedsEventTime() bool { return p.time != nil }
 
-// Longest returns how far the plan looks back in event time.
-func (p *Plan) Longest() time.Duration {
+// MaxLookback returns how far the plan looks back in event time.
+func (p *Plan) MaxLookback() time.Duration {
 	var ms int64
 	for i := range p.groups {
-		ms = max(ms, p.reach(&p.groups[i]))
+		ms = max(ms, p.lookbackMillis(&p.groups[i]))
 	}
 	return time.Duration(ms) * time.Millisecond
 }

@@ -15,8 +15,8 @@ import (
 // missingValue marks a missing number.
 var missingValue = math.NaN()
 
-// reader reads keys and numbers from rows. A returned slice is valid until the next call of the same method.
-type reader struct {
+// inputReader reads keys and numbers from rows. A returned slice is valid until the next call of the same method.
+type inputReader struct {
 	feature.Reader
 	rules     int // edition of the job
 	all, part []uint64
@@ -27,8 +27,8 @@ type reader struct {
 	keyEvaluators map[*expr.Program]*expr.Evaluator // evaluators of computed keys
 }
 
-// normal returns a column with the missing values that the job's edition sees in it. The caller releases the result.
-func (r *reader) normal(col arrow.Array) arrow.Array {
+// normalizeMissing returns a column with the missing values that the job's edition sees in it. The caller releases the result.
+func (r *inputReader) normalizeMissing(col arrow.Array) arrow.Array {
 	if edition.EmptyIsNull.In(r.rules) {
 		return rows.EmptyAsNull(col)
 	}
@@ -36,12 +36,12 @@ func (r *reader) normal(col arrow.Array) arrow.Array {
 	return col
 }
 
-func missing(name string) error {
+func missingColumnError(name string) error {
 	return tidemill.Invalid("column %q is missing", "send every column of the topic", name)
 }
 
-// values returns each measure's value for each row, in the units of its sum. A measure that counts every row gets nil.
-func (r *reader) values(measures []measure, rows arrow.RecordBatch) ([][]float64, error) {
+// scaledValues returns each measure's value for each row, in the units of its sum. A measure that counts every row gets nil.
+func (r *inputReader) scaledValues(measures []pageSection, rows arrow.RecordBatch) ([][]float64, error) {
 	n := int(rows.NumRows())
 	for len(r.amounts) < len(measures) {
 		r.amounts, r.computing = append(r.amounts, nil), append(r.computing, nil)
@@ -52,7 +52,7 @@ func (r *reader) values(measures []measure, rows arrow.RecordBatch) ([][]float64
 		if m.column == AllRows || m.keep != keepNone || m.label {
 			continue
 		}
-		col, err := r.column(k, m, rows)
+		col, err := r.inputColumn(k, m, rows)
 		if err != nil {
 			return nil, err
 		}
@@ -63,7 +63,7 @@ func (r *reader) values(measures []measure, rows arrow.RecordBatch) ([][]float64
 				out[k][i] = 0
 			}
 		} else {
-			err = r.amount(out[k], col, m.whole)
+			err = r.readScaledNumbers(out[k], col, m.whole)
 		}
 		feature.FillNulls(out[k], col, missingValue)
 		col.Release()
@@ -74,13 +74,13 @@ func (r *reader) values(measures []measure, rows arrow.RecordBatch) ([][]float64
 	return out, nil
 }
 
-// raws reads each row's input value for measure k into dst. The measure must store values, such as a minimum, instead
+// readRawValues reads each row's input value for measure k into dst. The measure must store values, such as a minimum, instead
 // of summing them.
-func (r *reader) raws(dst *raws, k int, m *measure, rows arrow.RecordBatch, times []int64) error {
+func (r *inputReader) readRawValues(dst *rawValues, k int, m *pageSection, rows arrow.RecordBatch, times []int64) error {
 	if m.column == AllRows {
 		return dst.read(m, &r.Reader, nil, times)
 	}
-	col, err := r.column(k, m, rows)
+	col, err := r.inputColumn(k, m, rows)
 	if err != nil {
 		return err
 	}
@@ -88,8 +88,8 @@ func (r *reader) raws(dst *raws, k int, m *measure, rows arrow.RecordBatch, time
 	return dst.read(m, &r.Reader, col, times)
 }
 
-// column returns the input column of measure k. The caller releases it.
-func (r *reader) column(k int, m *measure, rows arrow.RecordBatch) (arrow.Array, error) {
+// inputColumn returns the input column of measure k. The caller releases it.
+func (r *inputReader) inputColumn(k int, m *pageSection, rows arrow.RecordBatch) (arrow.Array, error) {
 	if m.of != nil {
 		if r.computing[k] == nil {
 			r.computing[k] = m.of.NewEvaluator()
@@ -99,20 +99,20 @@ func (r *reader) column(k int, m *measure, rows arrow.RecordBatch) (arrow.Array,
 			return nil, err
 		}
 		defer col.Release()
-		return r.normal(col), nil
+		return r.normalizeMissing(col), nil
 	}
 	at := rows.Schema().FieldIndices(m.column)
 	if len(at) == 0 {
-		return nil, missing(m.column)
+		return nil, missingColumnError(m.column)
 	}
-	return r.normal(rows.Column(at[0])), nil
+	return r.normalizeMissing(rows.Column(at[0])), nil
 }
 
-// amount writes a column's numbers to dst, scaled by units unless whole is set. NaN passes through, because some
+// readScaledNumbers writes a column's numbers to dst, scaled by units unless whole is set. NaN passes through, because some
 // producers use it for a missing value.
-func (r *reader) amount(dst []float64, col arrow.Array, whole bool) error {
+func (r *inputReader) readScaledNumbers(dst []float64, col arrow.Array, whole bool) error {
 	r.wholes = resize(r.wholes, len(dst))
-	if whole && r.Wholes(r.wholes, col) {
+	if whole && r.ReadIntegers(r.wholes, col) {
 		for i, v := range r.wholes {
 			dst[i] = float64(v)
 		}

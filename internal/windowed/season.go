@@ -12,7 +12,7 @@ import (
 // are periods, and a row's position within its period is part of its key. A row never reads its own tile.
 
 // seasonal reports whether the group's windows have a period.
-func (g *group) seasonal() bool { return g.skipped > 0 }
+func (g *aggregateGroup) seasonal() bool { return g.skipped > 0 }
 
 // periodsSkipped returns the number of periods between a row and the newest row in its seasonal window m.
 func periodsSkipped(s *tidemill.Spec, m *tidemill.MemorySpec) int64 {
@@ -23,15 +23,15 @@ func periodsSkipped(s *tidemill.Spec, m *tidemill.MemorySpec) int64 {
 }
 
 // addPhases mixes each row's position within its period into its key.
-func (r *groupInput) addPhases(g *group, times []int64) {
+func (r *groupInput) addPhases(g *aggregateGroup, times []int64) {
 	for i, ms := range times {
-		local := series.Local(r.zone, ms)
-		r.keys[i] = tidemill.Mix(r.keys[i] + uint64(local-floor(local, g.tile)*g.tile)) //nolint:gosec // a remainder is not negative
+		local := series.ToLocalMillis(r.zone, ms)
+		r.keys[i] = tidemill.Mix(r.keys[i] + uint64(local-floorDiv(local, g.tile)*g.tile)) //nolint:gosec // a remainder is not negative
 	}
 }
 
-// season checks a window with a period.
-func (c *checker) season(path string, m *tidemill.MemorySpec) {
+// seasonalWindow checks a window with a period.
+func (c *checker) seasonalWindow(path string, m *tidemill.MemorySpec) {
 	at := path + ".period"
 	switch measures := m.Measures(); {
 	case !edition.SeasonalWindows.In(c.s.Rules):

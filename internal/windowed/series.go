@@ -11,7 +11,7 @@ import (
 
 // The labels of a job's series are a group over the label whose tiles are steps. A step with several rows has their mean
 // label. The group's columns are the simple forecasts of package series, which read scattered pages. A page ends with
-// its own number, from which a restored state learns its newest label (horizon.go).
+// its own number, from which a restored state learns its newest label (label_horizon.go).
 
 const (
 	seriesTable     = labelTable + "series"
@@ -21,10 +21,10 @@ const (
 // Columns returns the job's computed columns, followed by those of its series: one for each simple forecast, and
 // BeyondColumn. They are described as means of the label by the series' key.
 func Columns(s *tidemill.Spec) []tidemill.MemorySpec {
-	layout := series.Of(s)
+	layout := series.LayoutOf(s)
 	all := slices.Clip(s.Columns)
 	for _, name := range seriesColumns(s, layout) {
-		all = append(all, tidemill.MemorySpec{Name: name, Mean: s.Label.Column, By: s.Series.By, Within: layout.Reach()})
+		all = append(all, tidemill.MemorySpec{Name: name, Mean: s.Label.Column, By: s.Series.By, Within: layout.Lookback()})
 	}
 	return all
 }
@@ -34,12 +34,12 @@ func seriesColumns(s *tidemill.Spec, layout *series.Layout) []string {
 	if layout == nil {
 		return nil
 	}
-	return append(slices.Clip(layout.Names()), BeyondColumn(s))
+	return append(slices.Clip(layout.ColumnNames()), BeyondColumn(s))
 }
 
-// Keeping returns a copy of s with only the windowed aggregates for which keep is true. The forecasts of its series stay
+// FilterAggregates returns a copy of s with only the windowed aggregates for which keep is true. The forecasts of its series stay
 // if any of them does.
-func Keeping(s *tidemill.Spec, keep func(m *tidemill.MemorySpec) bool) *tidemill.Spec {
+func FilterAggregates(s *tidemill.Spec, keep func(m *tidemill.MemorySpec) bool) *tidemill.Spec {
 	c := *s
 	c.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Expr == "" && !keep(&m) })
 	if !slices.ContainsFunc(Columns(s)[len(s.Columns):], func(m tidemill.MemorySpec) bool { return keep(&m) }) {
@@ -49,11 +49,11 @@ func Keeping(s *tidemill.Spec, keep func(m *tidemill.MemorySpec) bool) *tidemill
 }
 
 // addForecast adds the column with the given index in seriesColumns.
-func (p *Plan) addForecast(m *tidemill.MemorySpec, forecast int, found places) {
+func (p *Plan) addForecast(m *tidemill.MemorySpec, forecast int, found indexByDescription) {
 	k := found.indexOf(len(p.groups), "series")
 	if k == len(p.groups) {
-		label := measure{column: m.Mean, summed: true, label: true}
-		p.groups = append(p.groups, group{by: m.By, tile: p.series.StepMillis(), label: true, series: true, measures: []measure{label}})
+		label := pageSection{column: m.Mean, summed: true, label: true}
+		p.groups = append(p.groups, aggregateGroup{by: m.By, tile: p.series.StepMillis(), label: true, series: true, measures: []pageSection{label}})
 	}
 	p.columns = append(p.columns, column{name: m.Name, kind: kindMean, group: k, forecast: forecast})
 }
@@ -71,21 +71,21 @@ type forecaster struct {
 // seriesSpan implements labelSpan for the group of the series. The result is valid until the next call.
 func (p *Plan) seriesSpan(r *groupInput, ms int64) labelSpan {
 	if r.forecaster == nil {
-		r.forecaster = &forecaster{forecasts: make([]float64, len(p.series.Names())+1)}
+		r.forecaster = &forecaster{forecasts: make([]float64, len(p.series.ColumnNames())+1)}
 	}
 	f := r.forecaster
 	if ms == f.time && f.span.listed != nil {
 		return f.span
 	}
 
-	at, listed := p.series.Place(r.zone, ms), f.span.listed[:0]
-	p.series.Reads(at, func(first, last int64) {
-		for n := floor(first, pageTiles); n <= floor(last, pageTiles); n++ {
+	at, listed := p.series.PositionAt(r.zone, ms), f.span.listed[:0]
+	p.series.ForEachInputRange(at, func(first, last int64) {
+		for n := floorDiv(first, pageTiles); n <= floorDiv(last, pageTiles); n++ {
 			listed = append(listed, n)
 		}
 	})
 	slices.Sort(listed)
-	own := floor(at.Step, pageTiles)
+	own := floorDiv(at.Step, pageTiles)
 	f.time, f.span = ms, labelSpan{own: own, slot: at.Step - own*pageTiles, tile: at.Origin, listed: slices.Compact(listed)}
 	return f.span
 }
@@ -95,7 +95,7 @@ func (p *Plan) seriesSpan(r *groupInput, ms int64) labelSpan {
 func (p *Plan) readForecasts(m *batchState, k, i int, x labelSpan, pages [][]float32) {
 	f := m.groups[k].forecaster
 	f.pages = pages
-	p.series.Forecast(f.forecasts, &f.scratch, series.Place{Step: x.ownTile(), Origin: x.tile}, f)
+	p.series.Forecast(f.forecasts, &f.scratch, series.Position{Step: x.ownTile(), Origin: x.tile}, f)
 	for _, c := range p.groups[k].columns {
 		value := f.forecasts[p.columns[c].forecast]
 		m.outputs[c].valid[i], m.outputs[c].real[i] = isNumber(value), 0
@@ -107,14 +107,14 @@ func (p *Plan) readForecasts(m *batchState, k, i int, x labelSpan, pages [][]flo
 
 // Read implements series.Labels.
 func (f *forecaster) Read(dst []float64, first int64) {
-	number := floor(first, pageTiles)
+	number := floorDiv(first, pageTiles)
 	at, _ := slices.BinarySearch(f.span.listed, number)
 	for tile := int(first - number*pageTiles); len(dst) > 0; tile, at = 0, at+1 {
 		part, page := dst[:min(len(dst), pageTiles-tile)], f.pages[at]
 		for j := range part {
 			part[j] = math.NaN()
 			if page != nil && page[tile+j] > 0 {
-				part[j] = sumOf(page[pageTiles+2*(tile+j):]) / (units * float64(page[tile+j]))
+				part[j] = readSum(page[pageTiles+2*(tile+j):]) / (units * float64(page[tile+j]))
 			}
 		}
 		dst = dst[len(part):]
@@ -131,7 +131,7 @@ func (c *checker) series() {
 	if c.s.Series.On() {
 		c.key("series.by", c.s.Series.By)
 	}
-	added := seriesColumns(c.s, series.Of(c.s))
+	added := seriesColumns(c.s, series.LayoutOf(c.s))
 	for i := range c.s.Columns {
 		if name := c.s.Columns[i].Name; slices.Contains(added, name) {
 			c.add(fmt.Sprintf("columns[%d].name", i), "give it another name", "column %q is one of the forecasts that series adds", name)
@@ -139,5 +139,5 @@ func (c *checker) series() {
 	}
 }
 
-// Forecasts reports whether the plan computes the forecasts of series. p may be nil.
-func (p *Plan) Forecasts() bool { return p != nil && p.horizon >= 0 && p.groups[p.horizon].series }
+// HasForecasts reports whether the plan computes the forecasts of series. p may be nil.
+func (p *Plan) HasForecasts() bool { return p != nil && p.horizon >= 0 && p.groups[p.horizon].series }

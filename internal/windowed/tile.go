@@ -18,10 +18,10 @@ const (
 	maxTiles = 100
 )
 
-// Tile returns the default tile of a window: the largest entry of defaultTiles that divides the window and is at most a
+// DefaultTileLength returns the default tile of a window: the largest entry of defaultTiles that divides the window and is at most a
 // twelfth of it. tile is 0 if there is none, or if the window would have more than 100 tiles. near is then the nearest
 // window length that has a default tile.
-func Tile(within time.Duration) (tile, near time.Duration) {
+func DefaultTileLength(within time.Duration) (tile, near time.Duration) {
 	coarse := defaultTiles[0]
 	for _, t := range defaultTiles {
 		if minTiles*t > within {

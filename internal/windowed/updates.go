@@ -54,7 +54,7 @@ func updateWait(s *tidemill.Spec) time.Duration {
 
 // addUpdates adds the group that remembers first records. The other groups must have been laid out.
 func (p *Plan) addUpdates() {
-	g := group{by: p.spec.Updates.ID, tile: 1, words: updatesHead, wait: (updateWait(p.spec) + p.Longest()).Milliseconds()}
+	g := aggregateGroup{by: p.spec.Updates.ID, tile: 1, words: updatesHead, wait: (updateWait(p.spec) + p.MaxLookback()).Milliseconds()}
 	what := fmt.Appendf(nil, "updates %q", g.by)
 	for _, c := range p.storedColumns() {
 		of := &p.columns[c]
@@ -89,8 +89,8 @@ func (p *Plan) storedWords(c int) int {
 	return numberWords
 }
 
-// records holds the roles of a batch's records in a job with updates.
-type records struct {
+// recordRoles holds the roles of a batch's records in a job with updates.
+type recordRoles struct {
 	anonymous   []bool // whether each record lacks an id, and is therefore a row of its own
 	labelled    []bool // whether each record has a label and satisfies the job's condition
 	later       []bool // whether each record follows the first record of its row
@@ -101,7 +101,7 @@ type records struct {
 func (p *Plan) prepareUpdates(m *batchState, rows arrow.RecordBatch, labels []float64) (err error) {
 	k, n, u := len(p.groups)-1, int(rows.NumRows()), &m.records
 	g, r := &p.groups[k], &m.groups[k]
-	*u = records{make([]bool, n), make([]bool, n), make([]bool, n), make([]bool, n)}
+	*u = recordRoles{make([]bool, n), make([]bool, n), make([]bool, n), make([]bool, n)}
 	for i, y := range labels {
 		u.labelled[i] = isNumber(y)
 	}
@@ -115,16 +115,16 @@ func (p *Plan) prepareUpdates(m *batchState, rows arrow.RecordBatch, labels []fl
 		return nil
 	}
 	for _, name := range g.by {
-		col := r.reader.normal(rows.Column(rows.Schema().FieldIndices(name)[0]))
+		col := r.reader.normalizeMissing(rows.Column(rows.Schema().FieldIndices(name)[0]))
 		feature.FillNulls(u.anonymous, col, true)
 		col.Release()
 	}
-	r.keys, err = r.reader.keys(g, g.seed, rows)
+	r.keys, err = r.reader.hashKeys(g, g.seed, rows)
 	return err
 }
 
 // classify decides whether record i is the first of its row. page is the row's page, or nil if it has none.
-func (u *records) classify(i int, page []float32) {
+func (u *recordRoles) classify(i int, page []float32) {
 	u.addsNoLabel[i] = !u.labelled[i]
 	if page == nil || u.anonymous[i] {
 		return
@@ -137,13 +137,13 @@ func (u *records) classify(i int, page []float32) {
 	}
 }
 
-// classifyIn classifies record i by the pages in m.
-func (p *Plan) classifyIn(m *Pages, i int) {
+// classifyRecord classifies record i by the pages in m.
+func (p *Plan) classifyRecord(m *Pages, i int) {
 	k := len(p.groups) - 1
 	g := &p.groups[k]
 	var page []float32
 	if !m.records.anonymous[i] {
-		if page = m.tables[g.table].open(pageID(m.groups[k].keys[i], 0), m.times[i]+g.horizon, &m.clock); page == nil {
+		if page = m.tables[g.table].findOrCreate(pageID(m.groups[k].keys[i], 0), m.times[i]+g.horizon, &m.clock); page == nil {
 			m.Forgotten++
 		}
 	}
@@ -152,23 +152,23 @@ func (p *Plan) classifyIn(m *Pages, i int) {
 
 // classifyPulled classifies all records of a batch by the pulled pages of the last group. It returns the function that
 // finds a record's page.
-func (p *Plan) classifyPulled(a *Asked, pages []float32) func(i int) []float32 {
+func (p *Plan) classifyPulled(a *PageRequest, pages []float32) func(i int) []float32 {
 	k := len(p.groups) - 1
 	g := &p.groups[k]
 	dim := p.tables[g.table].Dim
 	own := make([][]float32, len(a.times))
 	for i, ms := range a.times {
-		own[i] = a.open(pages, dim, a.last[k*len(a.times)+i], ms+g.horizon)
+		own[i] = a.writablePage(pages, dim, a.last[k*len(a.times)+i], ms+g.horizon)
 		a.records.classify(i, own[i])
 	}
 	return func(i int) []float32 { return own[i] }
 }
 
-// recall stores the aggregates of the batch's first records, and gives later records those of their first. pageOf
+// reuseFirstAggregates stores the aggregates of the batch's first records, and gives later records those of their first. pageOf
 // returns a record's page, or nil.
-func (p *Plan) recall(m *batchState, pageOf func(i int) []float32) {
+func (p *Plan) reuseFirstAggregates(m *batchState, pageOf func(i int) []float32) {
 	columns := p.storedColumns()
-	computed := make([]listed, len(p.columns)) // a list cannot be changed in place, so histories are built again
+	computed := make([]historyBuilder, len(p.columns)) // a list cannot be changed in place, so histories are built again
 	for _, c := range columns {
 		if p.groups[p.columns[c].group].history != nil {
 			computed[c] = m.outputs[c].list
@@ -205,7 +205,7 @@ func (p *Plan) recall(m *batchState, pageOf func(i int) []float32) {
 	}
 }
 
-func (to *output) storeNumber(i int, w []float32) {
+func (to *outputColumn) storeNumber(i int, w []float32) {
 	switch {
 	case !to.valid[i]:
 		putKept(w, 0, true)
@@ -217,13 +217,13 @@ func (to *output) storeNumber(i int, w []float32) {
 	}
 }
 
-func (to *output) loadNumber(i int, w []float32) {
-	bits, null := keptOf(w)
+func (to *outputColumn) loadNumber(i int, w []float32) {
+	bits, null := readKeptValue(w)
 	to.valid[i] = !null
 	whole := int64(bits) //nolint:gosec // storeNumber has converted these bits from an int64
 	switch float := w[3] != 0; {
 	case float && to.typ.ID() == arrow.INT64: // the topic's column has been widened
-		to.decimals()
+		to.convertSumsToFloats()
 		fallthrough
 	case float:
 		to.real[i] = math.Float64frombits(bits)
@@ -234,7 +234,7 @@ func (to *output) loadNumber(i int, w []float32) {
 	}
 }
 
-func (to *output) storeList(i int, h *history, w []float32) {
+func (to *outputColumn) storeList(i int, h *historyLayout, w []float32) {
 	l, width := &to.list, h.width-timeWords
 	first := int(l.rows[i])
 	w[0] = float32(int(l.rows[i+1]) - first)
@@ -248,7 +248,7 @@ func (to *output) storeList(i int, h *history, w []float32) {
 	}
 }
 
-func (to *output) loadList(i int, h *history, w []float32) {
+func (to *outputColumn) loadList(i int, h *historyLayout, w []float32) {
 	for k := range int(w[0]) {
 		to.list.add(w[1+k*(h.width-timeWords):], h.bytes > 0)
 	}
@@ -262,7 +262,7 @@ func (c *checker) updates() {
 	for k, name := range u.ID {
 		path := fmt.Sprintf("updates.id[%d]", k)
 		if t := c.inputType(path, name); t != nil && !feature.Keyed(t) {
-			c.add(path, "use a number, a text or a time", "column %q is %s and cannot be an id", name, feature.Holds(t))
+			c.add(path, "use a number, a text or a time", "column %q is %s and cannot be an id", name, feature.DescribeType(t))
 		}
 	}
 	if len(u.ID) == 1 && u.ID[0] == c.s.Dedup.Column {

@@ -45,24 +45,24 @@ type Lease struct {
 	// VersionFormat is the newest version format that the process can read; 0 means 2.
 	VersionFormat int `json:"version_format,omitempty"`
 	// Room is the memory usage of a parameter server, or nil if the process does not report it.
-	Room *Room `json:"room,omitempty"`
+	Room *ServerMemory `json:"room,omitempty"`
 	// Unloaded has the reason for each model whose serving version a replica cannot load.
 	Unloaded map[string]string `json:"unloaded,omitempty"`
 }
 
-// Room describes the memory of a parameter server, in bytes.
-type Room struct {
+// ServerMemory describes the memory of a parameter server, in bytes.
+type ServerMemory struct {
 	Free   int64            `json:"free"`
 	Tables map[string]int64 `json:"tables,omitempty"` // current memory size of each job's tables; small jobs are omitted
 }
 
-// Knows returns the newest edition of the learning rules (tidemill.Spec.Rules) that the process can train and serve.
+// NewestEdition returns the newest edition of the learning rules (tidemill.Spec.Rules) that the process can train and serve.
 // Older releases report their protocols but no edition, and support at most tidemill.RulesStart. Every released node
 // reports its protocols, so a lease with neither comes from a program that embeds these packages and writes its own
 // Session. It is assumed to be of this release.
-func (s *Session) Knows() int {
+func (s *Session) NewestEdition() int {
 	switch {
-	case edition.Stated(s.Rules):
+	case edition.IsSpecified(s.Rules):
 		return s.Rules
 	case s.Protocols.Known():
 		return tidemill.RulesStart
@@ -108,14 +108,14 @@ type JobLive struct {
 	Offsets   func(tidemill.Cut) tidemill.Cut
 	OffsetsOf uint64
 	// Blocked lists pairs of nodes that cannot connect to each other, and therefore do not share the job's work.
-	Blocked []Blocked
+	Blocked []BlockedConnection
 	// Waits describes why the job is stalled: a missing kind of node, or a response that is several seconds overdue.
 	Waits string
 	// Failures describes the steps of the job that keep failing.
 	Failures []string
 	// Workers is the number of workers that could train the job. Spent has the last report of each partition or lane.
 	Workers int
-	Spent   []Spent
+	Spent   []WorkerTimes
 	// OneNode is true if the job gets one server and one worker. MostWorkers is train.parallelism.
 	OneNode     bool
 	MostWorkers int
@@ -161,8 +161,8 @@ type Notice struct {
 	Share float64 `json:"share,omitempty"`
 }
 
-// Bound names something that limits the rate at which a job trains.
-type Bound struct {
+// Bottleneck names something that limits the rate at which a job trains.
+type Bottleneck struct {
 	Kind string `json:"kind"` // see package bound
 	What string `json:"what"` // the cause, and the setting to change
 }
@@ -208,8 +208,8 @@ type ShardRate struct {
 // StoreNode is used in place of a member id to denote the node that hosts the object store. No member has this id.
 const StoreNode = "store"
 
-// Blocked identifies a node that cannot connect to another node of the same job.
-type Blocked struct {
+// BlockedConnection identifies a node that cannot connect to another node of the same job.
+type BlockedConnection struct {
 	From     string `json:"from"`
 	To       string `json:"to"`
 	FromAddr string `json:"from_addr"`
@@ -217,7 +217,7 @@ type Blocked struct {
 }
 
 // String describes the problem and its remedy.
-func (b Blocked) String() string {
+func (b BlockedConnection) String() string {
 	if b.To == StoreNode {
 		return fmt.Sprintf("node %s (%s) cannot connect to the node that hosts the object store: open its RPC port between the two machines", b.From, b.FromAddr)
 	}

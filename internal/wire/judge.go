@@ -10,7 +10,7 @@ const (
 	JobPrefix    = "jobs."    // key prefix of each job's assignment, in the records store
 	MemberPrefix = "members." // key prefix of each process's lease, in the sessions store
 	LeaderKey    = "leader"   // key of the leading trainer's lease, in the sessions store; its value is a Leader
-	JudgePrefix  = "judges."  // key prefix of each model's judge lease, in the sessions store; its value is a Judging
+	JudgePrefix  = "judges."  // key prefix of each model's judge lease, in the sessions store; its value is a JudgeStatus
 	// RequestsPrefix is the key prefix of the replicas' reports on requests, in the sessions store; see package skew.
 	RequestsPrefix = "requests."
 )
@@ -24,8 +24,8 @@ type Leader struct {
 	Offers map[string]tidemill.Cut `json:"offers,omitempty"`
 }
 
-// Judging is the value of the lease held by a model's judge. It publishes the judge's status to other processes.
-type Judging struct {
+// JudgeStatus is the value of the lease held by a model's judge. It publishes the judge's status to other processes.
+type JudgeStatus struct {
 	Judge tidemill.Member `json:"judge"`
 	// Seen is the newest version that the other fields take into account.
 	Seen int64 `json:"seen,omitempty"`
@@ -57,7 +57,7 @@ type Judging struct {
 	// Awaited describes the columns that requests lack, and without which another model does not take over.
 	Awaited []Notice `json:"awaited,omitempty"`
 	// Distributions has the reference and recent distributions of the first alarms in Drift.
-	Distributions []Distribution `json:"distributions,omitempty"`
+	Distributions []DriftDistribution `json:"distributions,omitempty"`
 	// Contenders lists what is being scored on the newest rows: imported and labelled versions, rival jobs that compete
 	// for the model, and the model's own job for comparison.
 	Contenders []Contender `json:"contenders,omitempty"`

@@ -11,12 +11,12 @@ import (
 )
 
 // PipePrefix is the key prefix of pipes, which are jobs without a model. The records store holds each pipe's definition
-// (package pipe). The sessions store holds the lease of the process that runs it, with a Piping as its value.
+// (package pipe). The sessions store holds the lease of the process that runs it, with a PipeLease as its value.
 const PipePrefix = "pipes."
 
-// Piping is the value of the lease held by the process that runs a pipe. It publishes the pipe's status to other
+// PipeLease is the value of the lease held by the process that runs a pipe. It publishes the pipe's status to other
 // processes.
-type Piping struct {
+type PipeLease struct {
 	Member tidemill.Member `json:"member"`
 	// Lineage identifies the pipe record that the process is running.
 	Lineage string `json:"lineage"`
@@ -43,7 +43,7 @@ type Piping struct {
 // PlaceholderRemedy is the advice for records with the cause tidemill.Unavailable.
 const PlaceholderRemedy = "in PostgreSQL, run ALTER TABLE … REPLICA IDENTITY FULL"
 
-// leftOutReasons describes the keys of Piping.LeftOut.
+// leftOutReasons describes the keys of PipeLease.LeftOut.
 var leftOutReasons = map[string]string{
 	"outage":  "whose labels may have been lost in an outage of the label topic (if such gaps are normal, set labels.silence)",
 	"young":   "whose label window ends after the newest event of both topics",
@@ -56,7 +56,7 @@ var leftOutReasons = map[string]string{
 	tidemill.Unavailable: "with Debezium's placeholder for an unchanged value (" + PlaceholderRemedy + ")",
 }
 
-// DescribeLeftOut returns a phrase for each count of Piping.LeftOut, such as "3 rows without a time".
+// DescribeLeftOut returns a phrase for each count of PipeLease.LeftOut, such as "3 rows without a time".
 func DescribeLeftOut(counts map[string]int64) (phrases []string) {
 	for _, reason := range slices.Sorted(maps.Keys(counts)) {
 		rows := "rows"
@@ -95,9 +95,9 @@ type PipeStatus struct {
 	Lag           []Lag        // lag of each partition; set only while the pipe runs
 	Versions      map[string]int64
 	Waiting       int64            // number of rows whose labels may still arrive
-	Odd           map[string]int64 // labels that had no effect, by reason; see Piping.Odd
-	NotNumbers    map[string]int64 // missing computed values, by column; see Piping.NotNumbers
-	LeftOut       map[string]int64 // rows that were not written, by reason; see Piping.LeftOut
+	Odd           map[string]int64 // labels that had no effect, by reason; see PipeLease.Odd
+	NotNumbers    map[string]int64 // missing computed values, by column; see PipeLease.NotNumbers
+	LeftOut       map[string]int64 // rows that were not written, by reason; see PipeLease.LeftOut
 	Member        string           // member that runs the pipe; empty if none does
 	Trouble       string
 	Submitted     time.Time

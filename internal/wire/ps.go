@@ -94,8 +94,8 @@ type FenceRequest struct {
 	Routes     uint64
 }
 
-// Held is a parameter server's progress on one partition, which the partition's new owner needs in order to resume.
-type Held struct {
+// PartitionProgress is a parameter server's progress on one partition, which the partition's new owner needs in order to resume.
+type PartitionProgress struct {
 	Round   int64 // last round applied
 	Applied int64 // offset below which all rows are applied
 	// Buffered is the range of the batch that is buffered for round Round+1, or empty if there is none.
@@ -133,8 +133,8 @@ type ChangesRequest struct {
 	Cut   tidemill.Cut
 }
 
-// Written describes the data that a parameter server has stored for a snapshot.
-type Written struct {
+// WrittenSnapshotPart describes the data that a parameter server has stored for a snapshot.
+type WrittenSnapshotPart struct {
 	Part     snapshot.Part
 	Examples int64 // number of examples that the state includes
 	// Home is set by the owner of the home shard.
@@ -186,10 +186,10 @@ type ShardLoad struct {
 type PS interface {
 	Pull(ctx context.Context, req *PullRequest, into *PullReply) error
 	Push(ctx context.Context, req *PushRequest) error
-	Fence(ctx context.Context, req *FenceRequest) (Held, error)
+	Fence(ctx context.Context, req *FenceRequest) (PartitionProgress, error)
 	// Snapshot waits for the cut and captures the state. It then calls marked, after which training may continue,
 	// writes the state, and returns a description of the written data.
-	Snapshot(ctx context.Context, req *SnapshotRequest, marked func()) (Written, error)
+	Snapshot(ctx context.Context, req *SnapshotRequest, marked func()) (WrittenSnapshotPart, error)
 	// Changes waits for the cut, calls marked once the state is captured, and returns this server's part of a delta. It
 	// returns tidemill.ErrConflict if the changes since req.Base are no longer available. A request with Base 0 then
 	// succeeds, at the latest after the next snapshot.

@@ -28,7 +28,7 @@ func (c Column) Convert(t int64, unit arrow.TimeUnit, instant bool) int64 {
 		seconds--
 	}
 	if instant {
-		return t + perSecond*c.Clock.at(seconds)
+		return t + perSecond*c.Clock.offsetAt(seconds)
 	}
-	return t + perSecond*(c.Clock.Moment(seconds*1e6)/1e6-seconds)
+	return t + perSecond*(c.Clock.ToInstant(seconds*1e6)/1e6-seconds)
 }

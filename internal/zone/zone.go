@@ -42,8 +42,8 @@ func (c *Clock) Again() *Clock {
 	return &Clock{location: c.location}
 }
 
-// at returns the offset from UTC, in seconds, at the given Unix time.
-func (c *Clock) at(seconds int64) int64 {
+// offsetAt returns the offset from UTC, in seconds, at the given Unix time.
+func (c *Clock) offsetAt(seconds int64) int64 {
 	if seconds >= c.from && seconds < c.to {
 		return c.offset
 	}
@@ -60,34 +60,34 @@ func (c *Clock) at(seconds int64) int64 {
 	return c.offset
 }
 
-// Shows converts an instant to the zone's wall-clock time.
-func (c *Clock) Shows(micros int64) int64 {
+// ToWallClock converts an instant to the zone's wall-clock time.
+func (c *Clock) ToWallClock(micros int64) int64 {
 	if c == nil {
 		return micros
 	}
-	return micros + second*c.at(floor(micros))
+	return micros + second*c.offsetAt(floorToSeconds(micros))
 }
 
-// Moment converts a wall-clock time to an instant. A time that occurs twice in autumn resolves to its second
+// ToInstant converts a wall-clock time to an instant. A time that occurs twice in autumn resolves to its second
 // occurrence. A time in the hour skipped in spring resolves to the same minute of the following hour. DuckDB and ICU do
 // the same.
-func (c *Clock) Moment(shown int64) int64 {
+func (c *Clock) ToInstant(shown int64) int64 {
 	if c == nil {
 		return shown
 	}
-	s := floor(shown)
+	s := floorToSeconds(shown)
 	// fast path: the time is more than a day away from any change of offset
 	if now := c.offset; c.to-c.from > 4*86_400 && s-now >= c.from+86_400 && s-now < c.to-86_400 {
 		return shown - second*now
 	}
-	before, after := c.at(s-86_400), c.at(s+86_400)
-	if before == after || c.at(s-after) != after {
+	before, after := c.offsetAt(s-86_400), c.offsetAt(s+86_400)
+	if before == after || c.offsetAt(s-after) != after {
 		return shown - second*before
 	}
 	return shown - second*after
 }
 
-func floor(micros int64) int64 {
+func floorToSeconds(micros int64) int64 {
 	s := micros / second
 	if micros%second < 0 {
 		s--
@@ -101,10 +101,10 @@ var known = []string{
 	"America/New_York", "America/Chicago", "America/Denver", "America/Los_Angeles", "America/Sao_Paulo", "Pacific/Auckland",
 }
 
-// Near returns the name of a zone that is ahead of UTC by the given offset at the time now.
-func Near(ahead time.Duration, now time.Time) string {
+// NameForOffset returns the name of a zone that is ahead of UTC by the given offset at the time now.
+func NameForOffset(ahead time.Duration, now time.Time) string {
 	for _, name := range known {
-		if c, err := New(name); err == nil && c.at(now.Unix()) == int64(ahead/time.Second) {
+		if c, err := New(name); err == nil && c.offsetAt(now.Unix()) == int64(ahead/time.Second) {
 			return name
 		}
 	}

@@ -24,11 +24,11 @@ func TestClock(t *testing.T) {
 		for range 20_000 {
 			at := r.Int64N(4e9*second) - 1e9*second
 			_, offset := time.UnixMicro(at).In(place).Zone()
-			shown := c.Shows(at)
+			shown := c.ToWallClock(at)
 			if shown != at+int64(offset)*second {
 				t.Fatalf("%s at %v: %v", name, time.UnixMicro(at).UTC(), time.UnixMicro(shown).UTC())
 			}
-			if back := c.Again().Moment(shown); back != at && (back < at || c.Shows(back) != shown) || back != c.Moment(shown) {
+			if back := c.Again().ToInstant(shown); back != at && (back < at || c.ToWallClock(back) != shown) || back != c.ToInstant(shown) {
 				t.Fatalf("%s shows %v at %v, and goes back to %v", name, time.UnixMicro(shown).UTC(), time.UnixMicro(at).UTC(), time.UnixMicro(back).UTC())
 			}
 		}
@@ -46,7 +46,7 @@ func TestChanges(t *testing.T) {
 		"2026-10-25T01:59:59": "2026-10-24T23:59:59", "2026-10-25T02:30:00": "2026-10-25T01:30:00", "2026-10-25T03:00:00": "2026-10-25T02:00:00",
 	} {
 		at, _ := time.Parse("2006-01-02T15:04:05", shown)
-		if got := time.UnixMicro(c.Moment(at.UnixMicro())).UTC().Format("2006-01-02T15:04:05"); got != want {
+		if got := time.UnixMicro(c.ToInstant(at.UnixMicro())).UTC().Format("2006-01-02T15:04:05"); got != want {
 			t.Errorf("%s is %s, want %s", shown, got, want)
 		}
 	}

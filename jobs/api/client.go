@@ -44,8 +44,8 @@ func NewClient(conn grpc.ClientConnInterface, by string) *Client {
 	return &Client{trainerpb.NewJobsClient(conn), link.NewCommander(conn), by}
 }
 
-// command is the Trainer.Command equivalent of a call, used as a fallback for nodes of the first release.
-type command struct {
+// fallbackCommand is the Trainer.Command equivalent of a call, used as a fallback for nodes of the first release.
+type fallbackCommand struct {
 	job, verb string
 	args      map[string]string
 	answer    any
@@ -53,7 +53,7 @@ type command struct {
 
 // call invokes the RPC f and passes its response to the callback read. If the node lacks that RPC, call falls back to
 // Trainer.Command, with the equivalent command in the argument old.
-func call[Q, A any](ctx context.Context, c *Client, f func(context.Context, *Q, ...grpc.CallOption) (*A, error), m *Q, read func(*A) error, old command) error {
+func call[Q, A any](ctx context.Context, c *Client, f func(context.Context, *Q, ...grpc.CallOption) (*A, error), m *Q, read func(*A) error, old fallbackCommand) error {
 	a, err := f(ctx, m)
 	if rpc.Unimplemented(err) {
 		return c.command(ctx, old)
@@ -64,7 +64,7 @@ func call[Q, A any](ctx context.Context, c *Client, f func(context.Context, *Q, 
 	return read(a)
 }
 
-func (c *Client) command(ctx context.Context, o command) error {
+func (c *Client) command(ctx context.Context, o fallbackCommand) error {
 	args := map[string]string{"by": c.by}
 	maps.Copy(args, o.args)
 	data, err := c.old.Command(ctx, o.job, o.verb, args)
@@ -81,8 +81,8 @@ func (c *Client) command(ctx context.Context, o command) error {
 func (c *Client) Submit(ctx context.Context, s *jobs.Submission) (st jobs.SubmitStatus, err error) {
 	m := &trainerpb.SubmitRequest{Yaml: s.YAML, File: s.File, UntilEnd: s.UntilEnd, From: s.From.Name, Yes: s.From.Yes, Graph: s.Graph, Files: s.Files, RivalOf: s.RivalOf, By: c.by}
 	err = call(ctx, c, c.jobs.Submit, m, func(a *trainerpb.Submitted) error {
-		return errors.Join(protomap.Read(a, &st, "job"), protomap.Read(a.GetJob(), &st.Status))
-	}, command{"", jobs.VerbSubmit, map[string]string{
+		return errors.Join(protomap.CopyFromMessage(a, &st, "job"), protomap.CopyFromMessage(a.GetJob(), &st.Status))
+	}, fallbackCommand{"", jobs.VerbSubmit, map[string]string{
 		"yaml": string(s.YAML), "file": s.File, "until_end": strconv.FormatBool(s.UntilEnd), "from": s.From.Name, "yes": strconv.FormatBool(s.From.Yes), "graph": s.Graph,
 		"rival_of": s.RivalOf,
 	}, &st})
@@ -110,7 +110,7 @@ func (c *Client) Upload(ctx context.Context, data []byte, file string) (graph st
 	_, err = stream.CloseAndRecv()
 	if rpc.Unimplemented(err) {
 		return upload.Send(ctx, func(ctx context.Context, verb string, args map[string]string, answer any) error {
-			return c.command(ctx, command{"", verb, args, answer})
+			return c.command(ctx, fallbackCommand{"", verb, args, answer})
 		}, data, file)
 	}
 	if err != nil {
@@ -134,7 +134,7 @@ func (c *Client) Import(ctx context.Context, o *jobs.Import) (out jobs.Imported,
 	if err != nil {
 		return out, rpc.Failed(jobs.VerbImport, err)
 	}
-	return out, protomap.Read(a, &out)
+	return out, protomap.CopyFromMessage(a, &out)
 }
 
 // PreviewImport calls jobs.Service.PreviewImport on the leader.
@@ -148,7 +148,7 @@ func (c *Client) PreviewImport(ctx context.Context, o *jobs.Import, rowsOf strin
 	if err != nil {
 		return out, rpc.Failed(jobs.VerbImport, err)
 	}
-	return out, protomap.Read(a, &out)
+	return out, protomap.CopyFromMessage(a, &out)
 }
 
 func (c *Client) importRequest(o *jobs.Import) *trainerpb.ImportRequest {
@@ -161,19 +161,19 @@ func (c *Client) importRequest(o *jobs.Import) *trainerpb.ImportRequest {
 // List returns the status of all jobs, sorted by name.
 func (c *Client) List(ctx context.Context) ([]jobs.Status, error) {
 	var l list
-	err := call(ctx, c, c.jobs.List, &trainerpb.ListRequest{}, func(a *trainerpb.JobList) error { return protomap.Read(a, &l) }, command{"", jobs.VerbJobs, nil, &l.Jobs})
+	err := call(ctx, c, c.jobs.List, &trainerpb.ListRequest{}, func(a *trainerpb.JobList) error { return protomap.CopyFromMessage(a, &l) }, fallbackCommand{"", jobs.VerbJobs, nil, &l.Jobs})
 	return l.Jobs, err
 }
 
 // Get returns a job's status.
 func (c *Client) Get(ctx context.Context, job string) (jobs.Status, error) {
-	return callForStatus(ctx, c, c.jobs.Get, &trainerpb.JobRequest{Job: job}, command{job: job, verb: jobs.VerbJob})
+	return callForStatus(ctx, c, c.jobs.Get, &trainerpb.JobRequest{Job: job}, fallbackCommand{job: job, verb: jobs.VerbJob})
 }
 
 // callForStatus makes a call whose response is a job's status.
-func callForStatus[Q any](ctx context.Context, c *Client, f func(context.Context, *Q, ...grpc.CallOption) (*trainerpb.Job, error), m *Q, old command) (st jobs.Status, err error) {
+func callForStatus[Q any](ctx context.Context, c *Client, f func(context.Context, *Q, ...grpc.CallOption) (*trainerpb.Job, error), m *Q, old fallbackCommand) (st jobs.Status, err error) {
 	old.answer = &st
-	err = call(ctx, c, f, m, func(a *trainerpb.Job) error { return protomap.Read(a, &st) }, old)
+	err = call(ctx, c, f, m, func(a *trainerpb.Job) error { return protomap.CopyFromMessage(a, &st) }, old)
 	return st, err
 }
 
@@ -199,7 +199,7 @@ func (c *Client) Watch(ctx context.Context, job string, f func(jobs.Status) (eno
 			lastUpdate = time.Now()
 			wait.Reset()
 			var st jobs.Status
-			if err := protomap.Read(m, &st); err != nil {
+			if err := protomap.CopyFromMessage(m, &st); err != nil {
 				return err
 			}
 			if enough, err := f(st); enough || err != nil {
@@ -226,7 +226,7 @@ func (c *Client) Watch(ctx context.Context, job string, f func(jobs.Status) (eno
 func (c *Client) poll(ctx context.Context, job string, f func(jobs.Status) (bool, error)) error {
 	for lastUpdate := time.Now(); ctx.Err() == nil; retry.Sleep(ctx, pollInterval) {
 		var st jobs.Status
-		err := c.command(ctx, command{job, jobs.VerbJob, nil, &st})
+		err := c.command(ctx, fallbackCommand{job, jobs.VerbJob, nil, &st})
 		if errors.Is(err, tidemill.ErrNotReady) && time.Since(lastUpdate) < electionTimeout {
 			continue
 		}
@@ -247,43 +247,43 @@ func (c *Client) Spec(ctx context.Context, job string) (yaml string, err error) 
 	err = call(ctx, c, c.jobs.Spec, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.JobSpec) error {
 		yaml = a.GetYaml()
 		return nil
-	}, command{job, jobs.VerbSpec, nil, &yaml})
+	}, fallbackCommand{job, jobs.VerbSpec, nil, &yaml})
 	return yaml, err
 }
 
 // Events returns a job's event history, oldest first.
 func (c *Client) Events(ctx context.Context, job string) ([]jobrecord.Event, error) {
 	var l list
-	err := call(ctx, c, c.jobs.Events, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.EventList) error { return protomap.Read(a, &l) }, command{job, jobs.VerbEvents, nil, &l.Events})
+	err := call(ctx, c, c.jobs.Events, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.EventList) error { return protomap.CopyFromMessage(a, &l) }, fallbackCommand{job, jobs.VerbEvents, nil, &l.Events})
 	return l.Events, err
 }
 
 // Pause stops training and keeps the job's state.
 func (c *Client) Pause(ctx context.Context, job string) (jobs.Status, error) {
-	return callForStatus(ctx, c, c.jobs.Pause, &trainerpb.Order{Job: job, By: c.by}, command{job: job, verb: jobs.VerbPause})
+	return callForStatus(ctx, c, c.jobs.Pause, &trainerpb.Order{Job: job, By: c.by}, fallbackCommand{job: job, verb: jobs.VerbPause})
 }
 
 // Resume continues a paused job. budget is the new bad-row budget, such as 1000 or 1%; "" keeps the current one.
 func (c *Client) Resume(ctx context.Context, job, budget string) (jobs.Status, error) {
 	return callForStatus(ctx, c, c.jobs.Resume, &trainerpb.ResumeOrder{Job: job, By: c.by, MaxBadRows: budget},
-		command{job: job, verb: jobs.VerbResume, args: map[string]string{"max_bad_rows": budget}})
+		fallbackCommand{job: job, verb: jobs.VerbResume, args: map[string]string{"max_bad_rows": budget}})
 }
 
 // Finish ends a job after a last snapshot.
 func (c *Client) Finish(ctx context.Context, job string) (jobs.Status, error) {
-	return callForStatus(ctx, c, c.jobs.Stop, &trainerpb.StopOrder{Job: job, By: c.by}, command{job: job, verb: jobs.VerbFinish})
+	return callForStatus(ctx, c, c.jobs.Stop, &trainerpb.StopOrder{Job: job, By: c.by}, fallbackCommand{job: job, verb: jobs.VerbFinish})
 }
 
 // Cancel ends a job without a last snapshot.
 func (c *Client) Cancel(ctx context.Context, job string) (jobs.Status, error) {
-	return callForStatus(ctx, c, c.jobs.Stop, &trainerpb.StopOrder{Job: job, By: c.by, Cancel: true}, command{job: job, verb: jobs.VerbCancel})
+	return callForStatus(ctx, c, c.jobs.Stop, &trainerpb.StopOrder{Job: job, By: c.by, Cancel: true}, fallbackCommand{job: job, verb: jobs.VerbCancel})
 }
 
 // Delete permanently removes an ended job, or a model with its versions. kind is jobs.DeletesJob or jobs.DeletesModel.
 // With dry, it only reports the data that it would remove.
 func (c *Client) Delete(ctx context.Context, kind, name string, dry bool) (d jobs.Deletion, err error) {
-	err = call(ctx, c, c.jobs.Delete, &trainerpb.DeleteOrder{Kind: kind, Name: name, Dry: dry, By: c.by}, func(a *trainerpb.Deletion) error { return protomap.Read(a, &d) },
-		command{name, jobs.VerbDelete, map[string]string{"kind": kind, "dry": strconv.FormatBool(dry)}, &d})
+	err = call(ctx, c, c.jobs.Delete, &trainerpb.DeleteOrder{Kind: kind, Name: name, Dry: dry, By: c.by}, func(a *trainerpb.Deletion) error { return protomap.CopyFromMessage(a, &d) },
+		fallbackCommand{name, jobs.VerbDelete, map[string]string{"kind": kind, "dry": strconv.FormatBool(dry)}, &d})
 	return d, err
 }
 
@@ -295,36 +295,36 @@ func (c *Client) Replay(ctx context.Context, job, reason string, most int) (st j
 		args["limit"] = strconv.Itoa(most)
 	}
 	err = call(ctx, c, c.jobs.Replay, &trainerpb.ReplayOrder{Job: job, By: c.by, Reason: reason, Limit: int64(most)}, func(a *trainerpb.Replayed) error {
-		return errors.Join(protomap.Read(a, &st, "job"), protomap.Read(a.GetJob(), &st.Status))
-	}, command{job, jobs.VerbReplayDead, args, &st})
+		return errors.Join(protomap.CopyFromMessage(a, &st, "job"), protomap.CopyFromMessage(a.GetJob(), &st.Status))
+	}, fallbackCommand{job, jobs.VerbReplayDead, args, &st})
 	return st, err
 }
 
 // Savepoint takes a snapshot now and keeps it under label until it is deleted. If label is "", the name is snapshot-N.
 func (c *Client) Savepoint(ctx context.Context, job, label, why string) (st jobs.SavepointStatus, err error) {
 	err = call(ctx, c, c.jobs.Savepoint, &trainerpb.SavepointOrder{Job: job, By: c.by, Label: label, Why: why}, func(a *trainerpb.Savepointed) error {
-		return errors.Join(protomap.Read(a, &st, "job"), protomap.Read(a.GetJob(), &st.Status))
-	}, command{job, jobs.VerbSavepoint, map[string]string{"label": label, "why": why}, &st})
+		return errors.Join(protomap.CopyFromMessage(a, &st, "job"), protomap.CopyFromMessage(a.GetJob(), &st.Status))
+	}, fallbackCommand{job, jobs.VerbSavepoint, map[string]string{"label": label, "why": why}, &st})
 	return st, err
 }
 
 // Savepoints lists a job's savepoints, oldest snapshot first.
 func (c *Client) Savepoints(ctx context.Context, job string) ([]snapshot.Savepoint, error) {
 	var l list
-	err := call(ctx, c, c.jobs.Savepoints, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.SavepointList) error { return protomap.Read(a, &l) }, command{job, jobs.VerbSavepoints, nil, &l.Savepoints})
+	err := call(ctx, c, c.jobs.Savepoints, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.SavepointList) error { return protomap.CopyFromMessage(a, &l) }, fallbackCommand{job, jobs.VerbSavepoints, nil, &l.Savepoints})
 	return l.Savepoints, err
 }
 
 // DeleteSavepoint deletes the savepoint with the given label, and returns it.
 func (c *Client) DeleteSavepoint(ctx context.Context, job, label string) (s snapshot.Savepoint, err error) {
-	err = call(ctx, c, c.jobs.DeleteSavepoint, &trainerpb.SavepointOrder{Job: job, By: c.by, Label: label}, func(a *trainerpb.SavepointRecord) error { return protomap.Read(a, &s) },
-		command{job, jobs.VerbDeleteSavepoint, map[string]string{"label": label}, &s})
+	err = call(ctx, c, c.jobs.DeleteSavepoint, &trainerpb.SavepointOrder{Job: job, By: c.by, Label: label}, func(a *trainerpb.SavepointRecord) error { return protomap.CopyFromMessage(a, &s) },
+		fallbackCommand{job, jobs.VerbDeleteSavepoint, map[string]string{"label": label}, &s})
 	return s, err
 }
 
 // Members lists the processes of the cluster, sorted by id.
 func (c *Client) Members(ctx context.Context) ([]wire.Session, error) {
 	var l list
-	err := call(ctx, c, c.jobs.Members, &trainerpb.MembersRequest{}, func(a *trainerpb.MemberList) error { return protomap.Read(a, &l) }, command{"", jobs.VerbMembers, nil, &l.Members})
+	err := call(ctx, c, c.jobs.Members, &trainerpb.MembersRequest{}, func(a *trainerpb.MemberList) error { return protomap.CopyFromMessage(a, &l) }, fallbackCommand{"", jobs.VerbMembers, nil, &l.Members})
 	return l.Members, err
 }

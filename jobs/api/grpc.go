@@ -67,16 +67,16 @@ func (s *grpcService) leader(ctx context.Context) (context.Context, *jobs.Servic
 		return ctx, nil, nil, err
 	case t != nil:
 		return ctx, t, nil, nil
-	case rpc.Relayed(ctx):
+	case rpc.IsForwarded(ctx):
 		return ctx, nil, nil, fmt.Errorf("the leader has just changed: %w", tidemill.ErrNotReady)
 	}
-	return rpc.Relay(ctx), nil, trainerpb.NewJobsClient(conn), nil
+	return rpc.WithForwarded(ctx), nil, trainerpb.NewJobsClient(conn), nil
 }
 
-// query runs a read-only call on the leading trainer. If this process leads, query calls the function `here`; otherwise
+// queryLeader runs a read-only call on the leading trainer. If this process leads, query calls the function `here`; otherwise
 // it forwards the call with the RPC `there`. If the leader is unreachable, it returns tidemill.ErrNotReady so that the
 // caller can retry.
-func query[Q, A any](ctx context.Context, s *grpcService, m *Q, there func(trainerpb.JobsClient, context.Context, *Q, ...grpc.CallOption) (*A, error), here func(*jobs.Service) (*A, error)) (*A, error) {
+func queryLeader[Q, A any](ctx context.Context, s *grpcService, m *Q, there func(trainerpb.JobsClient, context.Context, *Q, ...grpc.CallOption) (*A, error), here func(*jobs.Service) (*A, error)) (*A, error) {
 	out, t, to, err := s.leader(ctx)
 	if err != nil {
 		return nil, err
@@ -104,15 +104,15 @@ func errLeaderUnreachable(err error) error {
 	return fmt.Errorf("the leading trainer has not answered (%v): %w", err, tidemill.ErrNotReady)
 }
 
-// order runs a call that changes state on the leading trainer, either in this process or by forwarding it. Its errors
+// changeOnLeader runs a call that changes state on the leading trainer, either in this process or by forwarding it. Its errors
 // are not marked as retryable. The node that first received the call reports it to Server.Done.
-func order[Q, A any](ctx context.Context, s *grpcService, o Order, m *Q, there func(trainerpb.JobsClient, context.Context, *Q, ...grpc.CallOption) (*A, error), here func(*jobs.Service) (*A, error)) (a *A, err error) {
+func changeOnLeader[Q, A any](ctx context.Context, s *grpcService, o Order, m *Q, there func(trainerpb.JobsClient, context.Context, *Q, ...grpc.CallOption) (*A, error), here func(*jobs.Service) (*A, error)) (a *A, err error) {
 	if len(o.By) > maxTextBytes || len(o.Why) > maxTextBytes {
 		return nil, tidemill.Invalid("the user name has %d bytes, and the reason has %d", "use at most 16384 for each", len(o.By), len(o.Why))
 	}
 	began := time.Now()
 	defer func() {
-		if s.Done != nil && !rpc.Relayed(ctx) {
+		if s.Done != nil && !rpc.IsForwarded(ctx) {
 			s.Done(ctx, o, time.Since(began), err)
 		}
 	}()
@@ -136,7 +136,7 @@ func (s *grpcService) Submit(ctx context.Context, m *trainerpb.SubmitRequest) (*
 	if err := upload.CheckJobFile(m.GetYaml()); err != nil { // check before forwarding the request to the leader
 		return nil, err
 	}
-	return order(ctx, s, Order{Verb: jobs.VerbSubmit, By: m.GetBy()}, m, trainerpb.JobsClient.Submit, func(t *jobs.Service) (*trainerpb.Submitted, error) {
+	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbSubmit, By: m.GetBy()}, m, trainerpb.JobsClient.Submit, func(t *jobs.Service) (*trainerpb.Submitted, error) {
 		st, err := t.Accept(ctx, &jobs.Submission{
 			YAML: m.GetYaml(), File: m.GetFile(), UntilEnd: m.GetUntilEnd(), Graph: m.GetGraph(), Files: m.GetFiles(), From: jobs.From{Name: m.GetFrom(), Yes: m.GetYes()},
 			RivalOf: m.GetRivalOf(),
@@ -162,15 +162,15 @@ func fillWithStatus[M interface {
 
 // Import implements trainerpb.JobsServer.
 func (s *grpcService) Import(ctx context.Context, m *trainerpb.ImportRequest) (*trainerpb.Imported, error) {
-	return order(ctx, s, Order{Verb: jobs.VerbImport, Name: m.GetModel(), By: m.GetBy()}, m, trainerpb.JobsClient.Import, func(svc *jobs.Service) (*trainerpb.Imported, error) {
-		return protomap.Message[trainerpb.Imported](svc.Import(ctx, importOf(m)))
+	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbImport, Name: m.GetModel(), By: m.GetBy()}, m, trainerpb.JobsClient.Import, func(svc *jobs.Service) (*trainerpb.Imported, error) {
+		return protomap.Message[trainerpb.Imported](svc.Import(ctx, decodeImport(m)))
 	})
 }
 
 // PreviewImport implements trainerpb.JobsServer.
 func (s *grpcService) PreviewImport(ctx context.Context, m *trainerpb.ImportRequest) (*trainerpb.ImportPreview, error) {
-	return query(ctx, s, m, trainerpb.JobsClient.PreviewImport, func(svc *jobs.Service) (*trainerpb.ImportPreview, error) {
-		p, err := svc.PreviewImport(ctx, importOf(m), m.GetRowsOf())
+	return queryLeader(ctx, s, m, trainerpb.JobsClient.PreviewImport, func(svc *jobs.Service) (*trainerpb.ImportPreview, error) {
+		p, err := svc.PreviewImport(ctx, decodeImport(m), m.GetRowsOf())
 		out, err := protomap.Message[trainerpb.ImportPreview](jobs.ImportPreview{Topic: p.Topic, Joins: p.Joins}, err)
 		if err == nil {
 			out.Rows = p.Rows
@@ -179,7 +179,7 @@ func (s *grpcService) PreviewImport(ctx context.Context, m *trainerpb.ImportRequ
 	})
 }
 
-func importOf(m *trainerpb.ImportRequest) *jobs.Import {
+func decodeImport(m *trainerpb.ImportRequest) *jobs.Import {
 	return &jobs.Import{
 		Model: m.GetModel(), File: m.GetFile(), Sum: m.GetSum(), Columns: m.GetColumns(), Positive: m.GetPositive(),
 		Topic: m.GetTopic(), Label: m.GetLabel(), UnseenFrom: m.GetUnseenFrom(), By: m.GetBy(),
@@ -250,7 +250,7 @@ func forwardUpload(ctx context.Context, to trainerpb.JobsClient, first *trainerp
 
 // List implements trainerpb.JobsServer.
 func (s *grpcService) List(ctx context.Context, m *trainerpb.ListRequest) (*trainerpb.JobList, error) {
-	return query(ctx, s, m, trainerpb.JobsClient.List, func(t *jobs.Service) (*trainerpb.JobList, error) {
+	return queryLeader(ctx, s, m, trainerpb.JobsClient.List, func(t *jobs.Service) (*trainerpb.JobList, error) {
 		all, err := t.Statuses(ctx)
 		return protomap.Message[trainerpb.JobList](list{Jobs: all}, err)
 	})
@@ -269,7 +269,7 @@ func (s *grpcService) Get(ctx context.Context, m *trainerpb.JobRequest) (*traine
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return query(ctx, s, m, trainerpb.JobsClient.Get, func(t *jobs.Service) (*trainerpb.Job, error) {
+	return queryLeader(ctx, s, m, trainerpb.JobsClient.Get, func(t *jobs.Service) (*trainerpb.Job, error) {
 		return protomap.Message[trainerpb.Job](t.Status(ctx, m.GetJob()))
 	})
 }
@@ -313,7 +313,7 @@ func (s *grpcService) Spec(ctx context.Context, m *trainerpb.JobRequest) (*train
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return query(ctx, s, m, trainerpb.JobsClient.Spec, func(t *jobs.Service) (*trainerpb.JobSpec, error) {
+	return queryLeader(ctx, s, m, trainerpb.JobsClient.Spec, func(t *jobs.Service) (*trainerpb.JobSpec, error) {
 		yaml, err := t.Spec(ctx, m.GetJob())
 		return &trainerpb.JobSpec{Yaml: yaml}, err
 	})
@@ -328,7 +328,7 @@ func (s *grpcService) Events(ctx context.Context, m *trainerpb.JobRequest) (*tra
 		all, err := t.Events(ctx, m.GetJob())
 		return protomap.Message[trainerpb.EventList](list{Events: all}, err)
 	}
-	a, err := query(ctx, s, m, trainerpb.JobsClient.Events, events)
+	a, err := queryLeader(ctx, s, m, trainerpb.JobsClient.Events, events)
 	if errors.Is(err, errOlder) && s.Own != nil {
 		if t := s.Own(); t != nil {
 			return events(t)
@@ -342,7 +342,7 @@ func (s *grpcService) Pause(ctx context.Context, m *trainerpb.Order) (*trainerpb
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return order(ctx, s, Order{Verb: jobs.VerbPause, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Pause, func(t *jobs.Service) (*trainerpb.Job, error) {
+	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbPause, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Pause, func(t *jobs.Service) (*trainerpb.Job, error) {
 		return protomap.Message[trainerpb.Job](t.Pause(ctx, m.GetJob(), m.GetBy()))
 	})
 }
@@ -352,7 +352,7 @@ func (s *grpcService) Resume(ctx context.Context, m *trainerpb.ResumeOrder) (*tr
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return order(ctx, s, Order{Verb: jobs.VerbResume, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Resume, func(t *jobs.Service) (*trainerpb.Job, error) {
+	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbResume, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Resume, func(t *jobs.Service) (*trainerpb.Job, error) {
 		return protomap.Message[trainerpb.Job](t.Resume(ctx, m.GetJob(), m.GetMaxBadRows()))
 	})
 }
@@ -366,7 +366,7 @@ func (s *grpcService) Stop(ctx context.Context, m *trainerpb.StopOrder) (*traine
 	if m.GetCancel() {
 		verb = jobs.VerbCancel
 	}
-	return order(ctx, s, Order{Verb: verb, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Stop, func(t *jobs.Service) (*trainerpb.Job, error) {
+	return changeOnLeader(ctx, s, Order{Verb: verb, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Stop, func(t *jobs.Service) (*trainerpb.Job, error) {
 		return protomap.Message[trainerpb.Job](t.End(ctx, m.GetJob(), m.GetBy(), m.GetCancel()))
 	})
 }
@@ -376,7 +376,7 @@ func (s *grpcService) Delete(ctx context.Context, m *trainerpb.DeleteOrder) (*tr
 	if err := checkJobName(m.GetName()); err != nil {
 		return nil, err
 	}
-	return order(ctx, s, Order{Verb: jobs.VerbDelete, Name: m.GetName(), By: m.GetBy()}, m, trainerpb.JobsClient.Delete, func(t *jobs.Service) (*trainerpb.Deletion, error) {
+	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbDelete, Name: m.GetName(), By: m.GetBy()}, m, trainerpb.JobsClient.Delete, func(t *jobs.Service) (*trainerpb.Deletion, error) {
 		return protomap.Message[trainerpb.Deletion](t.Delete(ctx, m.GetKind(), m.GetName(), m.GetDry(), m.GetBy()))
 	})
 }
@@ -386,7 +386,7 @@ func (s *grpcService) Replay(ctx context.Context, m *trainerpb.ReplayOrder) (*tr
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return order(ctx, s, Order{Verb: jobs.VerbReplayDead, Name: m.GetJob(), By: m.GetBy(), Why: m.GetReason()}, m, trainerpb.JobsClient.Replay, func(t *jobs.Service) (*trainerpb.Replayed, error) {
+	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbReplayDead, Name: m.GetJob(), By: m.GetBy(), Why: m.GetReason()}, m, trainerpb.JobsClient.Replay, func(t *jobs.Service) (*trainerpb.Replayed, error) {
 		limit := ""
 		if m.GetLimit() != 0 {
 			limit = strconv.FormatInt(m.GetLimit(), 10)
@@ -404,7 +404,7 @@ func (s *grpcService) Savepoint(ctx context.Context, m *trainerpb.SavepointOrder
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return order(ctx, s, Order{Verb: jobs.VerbSavepoint, Name: m.GetJob(), By: m.GetBy(), Why: m.GetWhy()}, m, trainerpb.JobsClient.Savepoint, func(t *jobs.Service) (*trainerpb.Savepointed, error) {
+	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbSavepoint, Name: m.GetJob(), By: m.GetBy(), Why: m.GetWhy()}, m, trainerpb.JobsClient.Savepoint, func(t *jobs.Service) (*trainerpb.Savepointed, error) {
 		st, err := t.Savepoint(ctx, m.GetJob(), m.GetLabel(), m.GetBy(), m.GetWhy())
 		if err != nil {
 			return nil, err
@@ -418,7 +418,7 @@ func (s *grpcService) Savepoints(ctx context.Context, m *trainerpb.JobRequest) (
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return query(ctx, s, m, trainerpb.JobsClient.Savepoints, func(t *jobs.Service) (*trainerpb.SavepointList, error) {
+	return queryLeader(ctx, s, m, trainerpb.JobsClient.Savepoints, func(t *jobs.Service) (*trainerpb.SavepointList, error) {
 		all, err := t.Savepoints(ctx, m.GetJob())
 		return protomap.Message[trainerpb.SavepointList](list{Savepoints: all}, err)
 	})
@@ -429,14 +429,14 @@ func (s *grpcService) DeleteSavepoint(ctx context.Context, m *trainerpb.Savepoin
 	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return order(ctx, s, Order{Verb: jobs.VerbDeleteSavepoint, Name: m.GetJob(), By: m.GetBy(), Why: m.GetWhy()}, m, trainerpb.JobsClient.DeleteSavepoint, func(t *jobs.Service) (*trainerpb.SavepointRecord, error) {
+	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbDeleteSavepoint, Name: m.GetJob(), By: m.GetBy(), Why: m.GetWhy()}, m, trainerpb.JobsClient.DeleteSavepoint, func(t *jobs.Service) (*trainerpb.SavepointRecord, error) {
 		return protomap.Message[trainerpb.SavepointRecord](t.DeleteSavepoint(ctx, m.GetJob(), m.GetLabel()))
 	})
 }
 
 // Members implements trainerpb.JobsServer.
 func (s *grpcService) Members(ctx context.Context, m *trainerpb.MembersRequest) (*trainerpb.MemberList, error) {
-	return query(ctx, s, m, trainerpb.JobsClient.Members, func(t *jobs.Service) (*trainerpb.MemberList, error) {
+	return queryLeader(ctx, s, m, trainerpb.JobsClient.Members, func(t *jobs.Service) (*trainerpb.MemberList, error) {
 		all, err := t.Members(ctx)
 		return protomap.Message[trainerpb.MemberList](list{Members: all}, err)
 	})

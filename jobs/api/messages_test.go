@@ -139,7 +139,7 @@ func TestMessagesSayAll(t *testing.T) {
 			t.Fatal(err)
 		}
 		back := reflect.New(v.Type())
-		if err := protomap.Read(there, back.Interface()); err != nil {
+		if err := protomap.CopyFromMessage(there, back.Interface()); err != nil {
 			t.Errorf("%T: %v", c.v, err)
 		}
 		if !reflect.DeepEqual(back.Interface(), c.v) {
@@ -156,7 +156,7 @@ func TestEmptyAnswers(t *testing.T) {
 		t.Fatal(err)
 	}
 	var back jobs.Status
-	if err := protomap.Read(m, &back); err != nil || !reflect.DeepEqual(st, back) {
+	if err := protomap.CopyFromMessage(m, &back); err != nil || !reflect.DeepEqual(st, back) {
 		t.Errorf("%+v, %v", back, err)
 	}
 }

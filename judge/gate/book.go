@@ -56,16 +56,16 @@ type Config struct {
 // changes, the remaining candidates restart their tests against the new champion, on the rows in the window.
 type Book struct {
 	cfg        Config
-	win        *window
+	win        *lossWindow
 	champion   Serving
-	anchor     Serving // the anchor; it may be the champion itself
-	monitor    monitor // comparison of the champion with the baseline
-	floor      int64   // versions up to this number are not candidates
+	anchor     Serving         // the anchor; it may be the champion itself
+	monitor    championMonitor // comparison of the champion with the baseline
+	floor      int64           // versions up to this number are not candidates
 	majority   majorityLabel
 	ended      bool
 	candidates []*candidate
-	waiting    *candidate // the newest candidate that found no free test slot; nil if there is none
-	tally      tally      // losses of the served predictions since the last call of Tell
+	waiting    *candidate      // the newest candidate that found no free test slot; nil if there is none
+	tally      servedLossTally // losses of the served predictions since the last call of Tell
 	slots      int
 	out        []Outcome
 }
@@ -74,13 +74,13 @@ type candidate struct {
 	version int64
 	cut     tidemill.Cut
 	mech    Mechanics
-	walk
-	sample
+	windowCursor
+	comparisonSample
 	nonFinite bool // the candidate's loss was not finite on some row
 }
 
-// walk is a cursor into the window: it points to the next row to process.
-type walk struct {
+// windowCursor is a cursor into the window: it points to the next row to process.
+type windowCursor struct {
 	seq int64   // sequence number of the next row
 	idx []int64 // for each partition, the absolute index of its next row to process
 }
@@ -106,7 +106,7 @@ func NewBook(cfg Config) (*Book, error) {
 		}
 	}
 	b := &Book{cfg: cfg, win: newWindow(cfg.Partitions, cfg.Window), champion: cfg.Champion, anchor: cfg.Anchor, floor: cfg.Withdrawn, slots: MaxUnderTest}
-	b.begin(b.first(), cfg.Provisional, cfg.ByHand)
+	b.startMonitor(b.oldestCursor(), cfg.Provisional, cfg.ByHand)
 	b.keepLosses()
 	return b, nil
 }
@@ -120,18 +120,18 @@ func (b *Book) Step(e Event) ([]Outcome, error) {
 	case Offer:
 		err = b.offer(e)
 	case Rows:
-		err = b.rows(e)
+		err = b.addRows(e)
 	case ByHand:
-		err = b.choose(e, e.Kind+" by an operator: the gate's tests were skipped")
+		err = b.forceChampion(e, e.Kind+" by an operator: the gate's tests were skipped")
 	case Fallback:
-		err = b.choose(ByHand{e.Version, e.Cut, KindRollback, byGate, e.Why, e.Mechanics}, "it has served before, so it was not tested again")
+		err = b.forceChampion(ByHand{e.Version, e.Cut, KindRollback, byGate, e.Why, e.Mechanics}, "it has served before, so it was not tested again")
 	case End:
-		b.end()
+		b.decideRemaining()
 	default:
 		err = tidemill.Invalid("unknown event %T", "", e)
 	}
 	if err == nil {
-		b.advance()
+		b.processScoredRows()
 	}
 	out := b.out
 	b.out = nil
@@ -157,7 +157,7 @@ func (b *Book) offer(e Offer) error {
 		b.slots = min(e.Places, MaxUnderTest)
 	}
 	c := &candidate{version: e.Version, cut: e.Cut.Clone(), mech: e.Mechanics}
-	b.restart(c)
+	b.restartTest(c)
 	if e.Version < b.champion.Version {
 		b.supersede(c, fmt.Sprintf("version %d serves already", b.champion.Version))
 		return nil
@@ -166,7 +166,7 @@ func (b *Book) offer(e Offer) error {
 		b.supersede(c, fmt.Sprintf("version %d has served since, and was withdrawn", b.floor))
 		return nil
 	}
-	f := b.facts(c)
+	f := b.evidenceFor(c)
 	switch v := f.verdict(b.cfg.Gate); {
 	case v.Decision == tidemill.Published && b.cfg.NoLabel && b.monitor.byHand: // nothing else would keep a spoilt job from serving again
 		b.supersede(c, fmt.Sprintf("version %d serves, because an operator chose it", b.champion.Version))
@@ -179,7 +179,7 @@ func (b *Book) offer(e Offer) error {
 		return nil
 	}
 	if len(b.candidates) < b.slots {
-		b.admit(c)
+		b.startTest(c)
 		return nil
 	}
 	// All test slots are taken, so only the newest of the remaining candidates is kept.
@@ -189,15 +189,15 @@ func (b *Book) offer(e Offer) error {
 	}
 	b.waiting = c
 	if older != nil {
-		b.supersede(older, fmt.Sprintf("%s being tested, and version %d arrived before a test slot was free", countOf(b.slots, "another version was", "other versions were"), c.version))
+		b.supersede(older, fmt.Sprintf("%s being tested, and version %d arrived before a test slot was free", formatCount(b.slots, "another version was", "other versions were"), c.version))
 	}
 	b.evictForWaiting()
 	return nil
 }
 
-func (b *Book) admit(c *candidate) {
-	b.win.model(c.version, c.cut)
-	b.restart(c)
+func (b *Book) startTest(c *candidate) {
+	b.win.addModelColumn(c.version, c.cut)
+	b.restartTest(c)
 	i, _ := slices.BinarySearchFunc(b.candidates, c.version, func(x *candidate, v int64) int { return int(x.version - v) })
 	b.candidates = slices.Insert(b.candidates, i, c)
 }
@@ -211,50 +211,52 @@ func (b *Book) find(version int64) *candidate {
 	return nil
 }
 
-// restart restarts c's test against the current champion and anchor, from the oldest row in the window.
-func (b *Book) restart(c *candidate) { c.sample, c.nonFinite, c.walk = sample{}, false, b.first() }
+// restartTest restarts c's test against the current champion and anchor, from the oldest row in the window.
+func (b *Book) restartTest(c *candidate) {
+	c.comparisonSample, c.nonFinite, c.windowCursor = comparisonSample{}, false, b.oldestCursor()
+}
 
 func (b *Book) restartAll() {
 	b.keepLosses()
 	for _, c := range b.candidates {
-		b.restart(c)
+		b.restartTest(c)
 	}
-	b.fill()
+	b.fillTestSlot()
 }
 
-// first returns a cursor at the oldest row in the window. The method last returns one at the next row to arrive.
-func (b *Book) first() walk {
-	w := walk{seq: b.win.first, idx: make([]int64, b.cfg.Partitions)}
+// oldestCursor returns a cursor at the oldest row in the window. The method last returns one at the next row to arrive.
+func (b *Book) oldestCursor() windowCursor {
+	w := windowCursor{seq: b.win.first, idx: make([]int64, b.cfg.Partitions)}
 	for p := range w.idx {
 		w.idx[p] = b.win.parts[p].base
 	}
 	return w
 }
 
-func (b *Book) last() walk {
-	w := walk{seq: b.win.end(), idx: make([]int64, b.cfg.Partitions)}
+func (b *Book) endCursor() windowCursor {
+	w := windowCursor{seq: b.win.end(), idx: make([]int64, b.cfg.Partitions)}
 	for p := range w.idx {
 		w.idx[p] = b.win.parts[p].end()
 	}
 	return w
 }
 
-// step advances w by one row, and returns that row's partition and its position in the partition's slices.
-func (b *Book) step(w *walk) (part, at int) {
-	part = b.win.at(w.seq)
-	at = b.win.parts[part].row(w.idx[part])
+// advanceCursor advances w by one row, and returns that row's partition and its position in the partition's slices.
+func (b *Book) advanceCursor(w *windowCursor) (part, at int) {
+	part = b.win.partitionAt(w.seq)
+	at = b.win.parts[part].positionOf(w.idx[part])
 	w.seq++
 	w.idx[part]++
 	return part, at
 }
 
-// position returns the offset of w's next row in each partition. If that row has not arrived yet, it returns the offset
+// cursorOffsets returns the offset of w's next row in each partition. If that row has not arrived yet, it returns the offset
 // after the last row seen.
-func (b *Book) position(w *walk) tidemill.Cut {
+func (b *Book) cursorOffsets(w *windowCursor) tidemill.Cut {
 	out := make(tidemill.Cut, len(w.idx))
 	for i := range out {
 		p := &b.win.parts[i]
-		if at := p.row(max(w.idx[i], p.base)); at < len(p.offsets) {
+		if at := p.positionOf(max(w.idx[i], p.base)); at < len(p.offsets) {
 			out[i] = p.offsets[at]
 		} else {
 			out[i] = max(p.next, offsetAt(b.cfg.From, i), offsetAt(b.champion.Cut, i))
@@ -263,7 +265,7 @@ func (b *Book) position(w *walk) tidemill.Cut {
 	return out
 }
 
-func (b *Book) rows(e Rows) error {
+func (b *Book) addRows(e Rows) error {
 	if err := b.checkRows(e); err != nil {
 		return err
 	}
@@ -286,17 +288,17 @@ func (b *Book) rows(e Rows) error {
 			if e.Labels != nil {
 				event = b.majority.event(e.Labels[i])
 			}
-			row = b.win.append(e.Partition, offset, storable(e.Prior[i]), weight, event)
+			row = b.win.append(e.Partition, offset, canonicalizeNaN(e.Prior[i]), weight, event)
 			p.next = offset + 1
 		} else if row = p.find(offset); row == len(p.offsets) || p.offsets[row] != offset {
 			continue // the row has been dropped from the window
 		}
 		for version, losses := range e.Losses {
 			if c := p.losses[version]; c != nil && isUnscored(c.loss[row]) {
-				c.loss[row] = storable(losses[i])
+				c.loss[row] = canonicalizeNaN(losses[i])
 			}
 		}
-		b.advance()
+		b.processScoredRows()
 		b.win.trim()
 	}
 	p.next = max(p.next, e.Range.Next)
@@ -337,7 +339,7 @@ func (b *Book) checkRows(e Rows) error {
 	}
 	if e.Range.First > p.next {
 		for _, c := range b.candidates {
-			if from := max(p.next, b.from(c, e.Partition)); from < e.Range.First {
+			if from := max(p.next, b.firstTestOffset(c, e.Partition)); from < e.Range.First {
 				return tidemill.Invalid("rows %v of partition %d are missing, but version %d must be tested on them",
 					"score from the offsets that Wants gives", tidemill.Range{First: from, Next: e.Range.First}, e.Partition, c.version)
 			}
@@ -346,55 +348,55 @@ func (b *Book) checkRows(e Rows) error {
 	return nil
 }
 
-// advance feeds all fully scored rows to the champion's monitor and to the candidates, starting with the candidate that
+// processScoredRows feeds all fully scored rows to the champion's monitor and to the candidates, starting with the candidate that
 // is furthest behind. It carries out the decisions that result.
-func (b *Book) advance() {
+func (b *Book) processScoredRows() {
 	for {
 		r := &b.monitor
-		if b.watches() {
+		if b.hasChampionToMonitor() {
 			if r.seq < b.win.first {
-				r.walk = b.first()
+				r.windowCursor = b.oldestCursor()
 			}
-			if b.scored(&r.walk, max(b.champion.Cut[b.partOf(&r.walk)], offsetAt(b.cfg.From, b.partOf(&r.walk))), b.champion.Version) {
-				b.observe()
+			if b.isNextRowScored(&r.windowCursor, max(b.champion.Cut[b.nextRowPartition(&r.windowCursor)], offsetAt(b.cfg.From, b.nextRowPartition(&r.windowCursor))), b.champion.Version) {
+				b.addMonitorRow()
 				continue
 			}
 		}
 		var next *candidate
 		for _, c := range b.candidates {
 			if c.seq < b.win.first {
-				c.walk = b.first()
+				c.windowCursor = b.oldestCursor()
 			}
-			if (next == nil || c.seq < next.seq) && b.scored(&c.walk, b.from(c, b.partOf(&c.walk)), c.version, b.champion.Version, b.anchor.Version) {
+			if (next == nil || c.seq < next.seq) && b.isNextRowScored(&c.windowCursor, b.firstTestOffset(c, b.nextRowPartition(&c.windowCursor)), c.version, b.champion.Version, b.anchor.Version) {
 				next = c
 			}
 		}
 		if next == nil {
 			return
 		}
-		if b.take(next) {
-			b.judge(next)
+		if b.addRowToTest(next) {
+			b.decideIfReady(next)
 		}
 	}
 }
 
-// partOf returns the partition of w's next row, or 0 if that row has not arrived yet.
-func (b *Book) partOf(w *walk) int {
+// nextRowPartition returns the partition of w's next row, or 0 if that row has not arrived yet.
+func (b *Book) nextRowPartition(w *windowCursor) int {
 	if w.seq >= b.win.end() {
 		return 0
 	}
-	return b.win.at(w.seq)
+	return b.win.partitionAt(w.seq)
 }
 
-// scored reports whether w's next row has arrived and either lies before offset from or has been scored by all the
+// isNextRowScored reports whether w's next row has arrived and either lies before offset from or has been scored by all the
 // given versions.
-func (b *Book) scored(w *walk, from int64, versions ...int64) bool {
+func (b *Book) isNextRowScored(w *windowCursor, from int64, versions ...int64) bool {
 	if w.seq >= b.win.end() {
 		return false
 	}
-	part := b.win.at(w.seq)
+	part := b.win.partitionAt(w.seq)
 	p := &b.win.parts[part]
-	row := p.row(w.idx[part])
+	row := p.positionOf(w.idx[part])
 	if p.offsets[row] < from {
 		return true
 	}
@@ -406,20 +408,20 @@ func (b *Book) scored(w *walk, from int64, versions ...int64) bool {
 	return true
 }
 
-// from returns the first offset of a partition that counts in the test of candidate c. Neither c, the champion nor the
+// firstTestOffset returns the first offset of a partition that counts in the test of candidate c. Neither c, the champion nor the
 // anchor was trained on the rows from there on.
-func (b *Book) from(c *candidate, part int) int64 {
+func (b *Book) firstTestOffset(c *candidate, part int) int64 {
 	return max(c.cut[part], offsetAt(b.champion.Cut, part), offsetAt(b.anchor.Cut, part))
 }
 
-// take advances c by one row, and reports whether c should now be tested for a decision.
-func (b *Book) take(c *candidate) bool {
-	part, at := b.step(&c.walk)
+// addRowToTest advances c by one row, and reports whether c should now be tested for a decision.
+func (b *Book) addRowToTest(c *candidate) bool {
+	part, at := b.advanceCursor(&c.windowCursor)
 	p := &b.win.parts[part]
-	if p.offsets[at] < b.from(c, part) {
+	if p.offsets[at] < b.firstTestOffset(c, part) {
 		return false
 	}
-	r, ok := p.known(at)
+	r, ok := p.rowValues(at)
 	if !ok {
 		return false
 	}
@@ -430,36 +432,36 @@ func (b *Book) take(c *candidate) bool {
 	}
 	r.champion, r.anchor = p.lossOr(r.prior, b.champion.Version, at), p.lossOr(r.prior, b.anchor.Version, at)
 	c.add(r, b.cfg.Gate.Margin)
-	return c.whole()
+	return c.isBlockComplete()
 }
 
-// facts returns the evidence gathered for c so far.
-func (b *Book) facts(c *candidate) Facts {
-	f := Facts{Regression: b.cfg.Regression, Mechanics: c.mech, Rows: c.rows, Events: c.events, Wild: c.nonFinite, Lagging: b.watches() && b.monitor.lead < lagging}
+// evidenceFor returns the evidence gathered for c so far.
+func (b *Book) evidenceFor(c *candidate) Facts {
+	f := Facts{Regression: b.cfg.Regression, Mechanics: c.mech, Rows: c.rows, Events: c.events, Wild: c.nonFinite, Lagging: b.hasChampionToMonitor() && b.monitor.lead < lagging}
 	if c.rows == 0 {
 		return f
 	}
 	f.Loss = c.own / c.weight
-	f.Prior = c.against(0, c.prior, &c.vsPrior)
+	f.Prior = c.comparisonWith(0, c.prior, &c.vsPrior)
 	if b.champion.Version != 0 {
-		f.Champion = c.against(b.champion.Version, c.champion, &c.vsChampion)
+		f.Champion = c.comparisonWith(b.champion.Version, c.champion, &c.vsChampion)
 		if b.anchor.Version != b.champion.Version {
-			f.Anchor = c.against(b.anchor.Version, c.anchor, &c.vsAnchor)
+			f.Anchor = c.comparisonWith(b.anchor.Version, c.anchor, &c.vsAnchor)
 		}
 	}
 	return f
 }
 
-// judge publishes or rejects c if its rows so far allow a decision.
-func (b *Book) judge(c *candidate) {
-	f := b.facts(c)
+// decideIfReady publishes or rejects c if its rows so far allow a decision.
+func (b *Book) decideIfReady(c *candidate) {
+	f := b.evidenceFor(c)
 	switch v := f.verdict(b.cfg.Gate); v.Decision {
 	case tidemill.Published:
 		b.publish(c, v)
 	case tidemill.Rejected:
 		b.decide(c, v.Decision, "")
 		b.drop(c)
-		b.fill()
+		b.fillTestSlot()
 	default:
 		b.evictForWaiting()
 	}
@@ -474,13 +476,13 @@ func (b *Book) evictForWaiting() {
 	var worst *candidate
 	least := evictionLead
 	for _, c := range b.candidates {
-		f := b.facts(c)
+		f := b.evidenceFor(c)
 		if !f.enough(b.cfg.Gate) {
 			continue
 		}
-		lead := f.Prior.lead()
+		lead := f.Prior.reliableLead()
 		if f.Champion.There {
-			lead = min(lead, f.Champion.lead())
+			lead = min(lead, f.Champion.reliableLead())
 		}
 		if lead < least {
 			worst, least = c, lead
@@ -490,14 +492,14 @@ func (b *Book) evictForWaiting() {
 		return
 	}
 	b.supersede(worst, fmt.Sprintf("undecided after %s unseen rows, with a lead of %.1f standard errors, the smallest of %s; version %d takes its test slot",
-		number(worst.rows), least, countOf(len(b.candidates), "one candidate", "candidates"), b.waiting.version))
+		formatThousands(worst.rows), least, formatCount(len(b.candidates), "one candidate", "candidates"), b.waiting.version))
 	b.drop(worst)
-	b.fill()
+	b.fillTestSlot()
 }
 
-// countOf formats a count. It returns the given singular text if n is 1, and otherwise n followed by the given plural
+// formatCount formats a count. It returns the given singular text if n is 1, and otherwise n followed by the given plural
 // text.
-func countOf(n int, one, many string) string {
+func formatCount(n int, one, many string) string {
 	if n == 1 {
 		return one
 	}
@@ -509,7 +511,7 @@ const evictionLead = 1.0
 
 // decide records a decision on c with its current evidence. If why is not empty, it replaces the generated reason.
 func (b *Book) decide(c *candidate, decision, why string) {
-	v, reason, checks := Decide(b.cfg.Gate, b.facts(c))
+	v, reason, checks := Decide(b.cfg.Gate, b.evidenceFor(c))
 	if b.cfg.NoLabel && v.Decision == tidemill.Published {
 		reason = "its files and probe rows passed the checks; without a label there is no loss to compare"
 	}
@@ -526,7 +528,7 @@ func (b *Book) supersede(c *candidate, why string) { b.decide(c, tidemill.Supers
 func (b *Book) publish(c *candidate, v Verdict) {
 	anchor := b.anchor
 	lead, swings := c.superior.Errors()
-	if b.champion.Version == 0 || swings >= leastSwings && lead >= needed(b.cfg.Gate.Alpha, b.cfg.Gate.MinExamples) {
+	if b.champion.Version == 0 || swings >= leastSwings && lead >= requiredLead(b.cfg.Gate.Alpha, b.cfg.Gate.MinExamples) {
 		anchor = Serving{c.version, c.cut}
 	}
 	b.decide(c, tidemill.Published, "")
@@ -535,8 +537,8 @@ func (b *Book) publish(c *candidate, v Verdict) {
 		Model: b.cfg.Model, Version: c.version, Anchor: anchor.Version, Kind: KindGate, Provisional: v.Provisional, By: byGate, Why: o.Decision.Reason,
 	}
 	b.setChampion(Serving{c.version, c.cut}, anchor)
-	b.begin(c.walk, v.Provisional, false)
-	b.monitor.proof, b.monitor.publishedHere = c.sample, true
+	b.startMonitor(c.windowCursor, v.Provisional, false)
+	b.monitor.proof, b.monitor.publishedHere = c.comparisonSample, true
 }
 
 // setChampion makes a version the champion. Older candidates are superseded, and newer ones restart their tests against
@@ -569,7 +571,7 @@ func (b *Book) keepLosses() {
 	for _, s := range [...]Serving{b.champion, b.anchor} {
 		if s.Version != 0 {
 			needed[s.Version] = true
-			b.win.model(s.Version, s.Cut)
+			b.win.addModelColumn(s.Version, s.Cut)
 		}
 	}
 	for _, c := range b.candidates {
@@ -577,7 +579,7 @@ func (b *Book) keepLosses() {
 	}
 	for v := range b.win.parts[0].losses {
 		if !needed[v] {
-			b.win.forget(v)
+			b.win.dropModelColumn(v)
 		}
 	}
 }
@@ -587,18 +589,18 @@ func (b *Book) drop(c *candidate) {
 	b.keepLosses()
 }
 
-// fill gives a free test slot to the waiting candidate.
-func (b *Book) fill() {
+// fillTestSlot gives a free test slot to the waiting candidate.
+func (b *Book) fillTestSlot() {
 	if b.waiting != nil && len(b.candidates) < b.slots {
 		c := b.waiting
 		b.waiting = nil
-		b.admit(c)
+		b.startTest(c)
 	}
 }
 
-// choose makes a version the champion without a test. The last argument explains why the test was skipped, and is
+// forceChampion makes a version the champion without a test. The last argument explains why the test was skipped, and is
 // stored as evidence.
-func (b *Book) choose(e ByHand, instead string) error {
+func (b *Book) forceChampion(e ByHand, instead string) error {
 	o, err := untestedOutcome(&b.cfg, e, instead)
 	if err != nil {
 		return err
@@ -606,7 +608,7 @@ func (b *Book) choose(e ByHand, instead string) error {
 	b.out = append(b.out, o)
 	s := Serving{e.Version, e.Cut.Clone()}
 	b.setChampion(s, s)
-	b.begin(b.last(), false, e.By != byGate)
+	b.startMonitor(b.endCursor(), false, e.By != byGate)
 	return nil
 }
 
@@ -621,7 +623,7 @@ func untestedOutcome(cfg *Config, e ByHand, instead string) (Outcome, error) {
 	case e.By == "" || e.Why == "":
 		return Outcome{}, tidemill.Invalid("a %s needs a user name and a reason", "both are recorded", e.Kind)
 	}
-	v, reason, checks := Decide(mechanical(cfg.Gate), Facts{Mechanics: e.Mechanics})
+	v, reason, checks := Decide(withoutStatisticalTests(cfg.Gate), Facts{Mechanics: e.Mechanics})
 	if v.Decision != tidemill.Published {
 		return Outcome{}, tidemill.Invalid("version %d cannot be made champion: %s", "this check also applies to manual promotion", e.Version, reason)
 	}

@@ -70,9 +70,9 @@ func (a *Margin) Proven(limit float64) int {
 // time. A further one supersedes the oldest.
 const mostChallengers = 4
 
-// single returns the challengers that are individual versions, such as imports, and not rival jobs. The oldest comes
+// versionChallengers returns the challengers that are individual versions, such as imports, and not rival jobs. The oldest comes
 // first.
-func (s *LineState) single() []Challenger {
+func (s *LineState) versionChallengers() []Challenger {
 	return slices.DeleteFunc(slices.Clone(s.Challengers), func(c Challenger) bool { return c.Rival != "" })
 }
 
@@ -81,16 +81,16 @@ func (l *Line) dropChallenger(version int64) {
 	l.s.Challengers = slices.DeleteFunc(l.s.Challengers, func(c Challenger) bool { return c.Rival == "" && c.Version == version })
 }
 
-// challenge starts to compare the champion with a version that the model's own job did not make, such as an import.
-func (l *Line) challenge(e *Offer) {
-	single := l.s.single()
+// addChallenger starts to compare the champion with a version that the model's own job did not make, such as an import.
+func (l *Line) addChallenger(e *Offer) {
+	single := l.s.versionChallengers()
 	if slices.ContainsFunc(single, func(c Challenger) bool { return c.Version == e.Version }) {
 		return // the version is being compared already
 	}
 	if len(single) == mostChallengers {
 		oldest := single[0]
 		l.dropChallenger(oldest.Version)
-		l.decide(oldest.Version, tidemill.Superseded, "version "+number(e.Version)+" replaced it as a challenger; "+l.comparisonSummary(&oldest), nil)
+		l.decide(oldest.Version, tidemill.Superseded, "version "+formatThousands(e.Version)+" replaced it as a challenger; "+l.comparisonSummary(&oldest), nil)
 	}
 	l.s.Challengers = append(l.s.Challengers, Challenger{Version: e.Version, Cut: e.Cut})
 }
@@ -99,22 +99,22 @@ func (l *Line) challenge(e *Offer) {
 // It omits rival jobs.
 func (l *Line) Challengers() []Serving {
 	var out []Serving
-	for _, c := range l.s.single() {
+	for _, c := range l.s.versionChallengers() {
 		out = append(out, Serving{Version: c.Version, Cut: c.Cut})
 	}
 	return out
 }
 
-// compete adds one row to each challenger's comparison. served and constant are the losses of the champion and the
+// addChallengerRow adds one row to each challenger's comparison. served and constant are the losses of the champion and the
 // baseline on that row, in nats.
-func (l *Line) compete(e *Answered, row int, served, constant, unit float64, nats func(float32) float64) {
+func (l *Line) addChallengerRow(e *Answered, row int, served, constant, unit float64, nats func(float32) float64) {
 	for i := range l.s.Challengers {
 		c := &l.s.Challengers[i]
 		losses := e.Challengers[c.Version]
 		if c.Rival != "" {
 			losses = e.Rivals[c.Rival]
 		}
-		if row >= len(losses) || l.leads(c) {
+		if row >= len(losses) || l.isRivalChampion(c) {
 			continue
 		}
 		own := nats(losses[row])
@@ -130,33 +130,33 @@ func (l *Line) compete(e *Answered, row int, served, constant, unit float64, nat
 	}
 }
 
-// wins reports whether a challenger is proven better than the champion and the baseline, and may take over.
-func (l *Line) wins(c *Challenger) bool {
+// challengerWins reports whether a challenger is proven better than the champion and the baseline, and may take over.
+func (l *Line) challengerWins(c *Challenger) bool {
 	limit := l.leastLimit
 	return c.Lead.Proven(limit) > 0 && (c.Prior.Proven(limit) > 0 || l.s.Serves == byConstant) && c.Rows >= l.minJudged() && !l.s.ByHand && c.Lacks == ""
 }
 
-// loses reports whether a challenger is proven worse than the champion or the baseline.
-func (l *Line) loses(c *Challenger) bool {
+// challengerLoses reports whether a challenger is proven worse than the champion or the baseline.
+func (l *Line) challengerLoses(c *Challenger) bool {
 	return c.Lead.Proven(l.leastLimit) < 0 || c.Prior.Proven(l.leastLimit) < 0
 }
 
-// compare publishes or rejects the challengers whose rows so far allow a decision.
-func (l *Line) compare() {
+// decideChallengers publishes or rejects the challengers whose rows so far allow a decision.
+func (l *Line) decideChallengers() {
 	for i := range l.s.Challengers {
-		if c := &l.s.Challengers[i]; c.Rival != "" && l.loses(c) {
+		if c := &l.s.Challengers[i]; c.Rival != "" && l.challengerLoses(c) {
 			// A rival keeps learning, so it is not rejected. Its comparison restarts, so that it need not make up for
 			// its early losses.
 			*c = Challenger{Rival: c.Rival, Version: c.Version, Lacks: c.Lacks}
 		}
 	}
-	for _, c := range l.s.single() {
+	for _, c := range l.s.versionChallengers() {
 		switch {
-		case l.wins(&c):
+		case l.challengerWins(&c):
 			l.dropChallenger(c.Version)
 			l.takeOver(&c, l.comparisonSummary(&c), nil)
 			return // the other challengers are compared with the new champion from now on
-		case l.loses(&c):
+		case l.challengerLoses(&c):
 			l.dropChallenger(c.Version)
 			l.decide(c.Version, tidemill.Rejected, l.comparisonSummary(&c), []tidemill.Check{c.check(Failed, l.cfg.unit())})
 		}
@@ -170,7 +170,7 @@ func (l *Line) takeOver(c *Challenger, why string, checks []tidemill.Check) {
 	l.cuts[c.Version] = c.Cut
 	l.setAnchor(c.Version)
 	s.Outside, s.Record[byNewest] = true, c.Lead.Sum // the job's own versions must make up the challenger's lead before they serve again
-	l.serve(byKept)
+	l.switchChampion(byKept)
 	l.decide(c.Version, tidemill.Published, why, append(checks, c.check(Passed, l.cfg.unit())))
 	l.addChampionRecord(KindTakeover, c.Version, c.Version, why)
 	l.restartChallengers()
@@ -187,22 +187,22 @@ func (l *Line) restartChallengers() {
 // comparisonSummary describes a challenger's loss next to the champion's.
 func (l *Line) comparisonSummary(c *Challenger) string {
 	if c.Rows == 0 {
-		return "no new rows have been scored since the current comparison began" + l.waitsFor(c)
+		return "no new rows have been scored since the current comparison began" + l.describeAwaitedColumns(c)
 	}
 	who := "the constant baseline"
-	if v := l.version(); v != 0 {
-		who = "version " + number(v)
+	if v := l.servingVersion(); v != 0 {
+		who = "version " + formatThousands(v)
 		if l.s.Serves == byNewest {
 			who = "the newest versions"
 		}
 	}
 	u := l.cfg.unit()
-	return fmt.Sprintf("on %s unseen rows its %s is %.4g; the champion (%s) has %.4g", number(c.Rows), u.Mean(), u.Of(c.Means.Own), who, u.Of(c.Means.Served)) + l.waitsFor(c)
+	return fmt.Sprintf("on %s unseen rows its %s is %.4g; the champion (%s) has %.4g", formatThousands(c.Rows), u.Mean(), u.ConvertLoss(c.Means.Own), who, u.ConvertLoss(c.Means.Served)) + l.describeAwaitedColumns(c)
 }
 
 func (c *Challenger) check(status string, u numtext.LossUnit) tidemill.Check {
 	return tidemill.Check{
-		Name: CheckServed, Status: status, Detail: fmt.Sprintf("%s %.4g over %s rows; the champion has %.4g", u.Mean(), u.Of(c.Means.Own), number(c.Rows), u.Of(c.Means.Served)),
+		Name: CheckServed, Status: status, Detail: fmt.Sprintf("%s %.4g over %s rows; the champion has %.4g", u.Mean(), u.ConvertLoss(c.Means.Own), formatThousands(c.Rows), u.ConvertLoss(c.Means.Served)),
 		Values: map[string]float64{"rows": float64(c.Rows), "loss": c.Means.Own, "served_loss": c.Means.Served},
 	}
 }

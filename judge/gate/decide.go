@@ -63,8 +63,8 @@ type Rival struct {
 	Swings  int     // how often the loss difference per block of rows rose above its mean; see Lead.Errors
 }
 
-// lead returns r.Lead, or 0 if r.Swings is so low that one or two bursts of rows dominate the result.
-func (r *Rival) lead() float64 {
+// reliableLead returns r.Lead, or 0 if r.Swings is so low that one or two bursts of rows dominate the result.
+func (r *Rival) reliableLead() float64 {
 	if r.Swings < leastSwings {
 		return 0
 	}
@@ -122,16 +122,16 @@ func Decide(spec tidemill.GateSpec, f Facts) (v Verdict, reason string, checks [
 	spec = withDefaults(spec)
 	v = f.verdict(spec)
 	checks = []tidemill.Check{
-		finding(CheckIntegrity, "every file matches its checksum", f.Integrity),
-		finding(CheckFinite, "all values are finite", f.Finite),
-		finding(CheckLoads, "the version loads and makes predictions", f.Loads),
-		f.parity(),
+		findingCheck(CheckIntegrity, "every file matches its checksum", f.Integrity),
+		findingCheck(CheckFinite, "all values are finite", f.Finite),
+		findingCheck(CheckLoads, "the version loads and makes predictions", f.Loads),
+		f.parityCheck(),
 	}
 	if spec.Mode == tidemill.GateOff {
 		checks = append(checks, tidemill.Check{Name: CheckRows, Status: Skipped, Detail: "gate.mode is off"})
 	} else {
-		checks = append(checks, f.rows(spec), f.compare(spec, CheckPrior, f.Prior),
-			f.compare(spec, CheckChampion, f.Champion), f.compare(spec, CheckAnchor, f.Anchor))
+		checks = append(checks, f.rowCountCheck(spec), f.comparisonCheck(spec, CheckPrior, f.Prior),
+			f.comparisonCheck(spec, CheckChampion, f.Champion), f.comparisonCheck(spec, CheckAnchor, f.Anchor))
 	}
 	return v, f.reason(spec, v, checks), checks
 }
@@ -167,8 +167,8 @@ func (f *Facts) verdict(spec tidemill.GateSpec) Verdict {
 	}
 	enough := f.enough(spec)
 	open := ""
-	for _, r := range f.rivals() {
-		switch f.status(spec, r.name, r.Rival) {
+	for _, r := range f.opponents() {
+		switch f.comparisonStatus(spec, r.name, r.Rival) {
 		case Failed:
 			return Verdict{Decision: tidemill.Rejected, at: r.name}
 		case Missing:
@@ -180,7 +180,7 @@ func (f *Facts) verdict(spec tidemill.GateSpec) Verdict {
 	switch {
 	case open == "" && enough:
 		return Verdict{Decision: tidemill.Published}
-	case f.provisional(spec):
+	case f.canServeProvisionally(spec):
 		return Verdict{Decision: tidemill.Published, Provisional: true}
 	case f.Rows >= spec.MaxExamples && (f.Events >= enoughEvents || spec.MaxExamples != mostByDefault(spec)):
 		return Verdict{Decision: tidemill.Rejected, at: undecided}
@@ -190,13 +190,13 @@ func (f *Facts) verdict(spec tidemill.GateSpec) Verdict {
 	return Verdict{Decision: tidemill.Held, at: open}
 }
 
-type named struct {
+type namedOpponent struct {
 	name string
 	*Rival
 }
 
-func (f *Facts) rivals() [3]named {
-	return [3]named{{CheckPrior, &f.Prior}, {CheckChampion, &f.Champion}, {CheckAnchor, &f.Anchor}}
+func (f *Facts) opponents() [3]namedOpponent {
+	return [3]namedOpponent{{CheckPrior, &f.Prior}, {CheckChampion, &f.Champion}, {CheckAnchor, &f.Anchor}}
 }
 
 // enough reports whether there are enough rows for a final decision.
@@ -212,11 +212,11 @@ func minRows(spec tidemill.GateSpec) int64 {
 	return max(spec.MinExamples, provisionalRows)
 }
 
-// provisional reports whether a candidate may serve before it is proven. It may only if there is no champion, or the
+// canServeProvisionally reports whether a candidate may serve before it is proven. It may only if there is no champion, or the
 // champion has fallen behind the baseline.
-func (f *Facts) provisional(spec tidemill.GateSpec) bool {
+func (f *Facts) canServeProvisionally(spec tidemill.GateSpec) bool {
 	return (!f.Champion.There || f.Lagging || f.Doubted) && f.Rows >= rowsForProvisional(spec) && f.Events >= leastEvents &&
-		f.Prior.lead() > provisionalLead && (!f.Champion.There || f.Loss < f.Champion.Loss)
+		f.Prior.reliableLead() > provisionalLead && (!f.Champion.There || f.Loss < f.Champion.Loss)
 }
 
 // rowsForProvisional returns the minimum number of rows for a provisional publication. A min_examples above the default
@@ -228,22 +228,22 @@ func rowsForProvisional(spec tidemill.GateSpec) int64 {
 	return provisionalRows
 }
 
-// status returns the status of the check that compares a candidate with one rival. With prove: harm, the candidate
+// comparisonStatus returns the status of the check that compares a candidate with one rival. With prove: harm, the candidate
 // passes if it is not proven worse and, against the baseline, has the lower mean loss.
-func (f *Facts) status(spec tidemill.GateSpec, name string, r *Rival) string {
+func (f *Facts) comparisonStatus(spec tidemill.GateSpec, name string, r *Rival) string {
 	switch {
 	case !r.There && name == CheckPrior:
 		return Missing
 	case !r.There:
 		return Skipped
-	case f.enough(spec) && r.lead() <= -needed(spec.Alpha, spec.MinExamples):
+	case f.enough(spec) && r.reliableLead() <= -requiredLead(spec.Alpha, spec.MinExamples):
 		return Failed
 	case spec.Prove == tidemill.ProveHarm:
 		if f.Rows == 0 || name == CheckPrior && !(f.Loss < r.Loss) {
 			return Missing
 		}
 		return Passed
-	case r.lead() >= needed(spec.Alpha, spec.MinExamples):
+	case r.reliableLead() >= requiredLead(spec.Alpha, spec.MinExamples):
 		return Passed
 	}
 	return Missing
@@ -267,10 +267,10 @@ func withDefaults(s tidemill.GateSpec) tidemill.GateSpec {
 // mostByDefault returns the default of max_examples.
 func mostByDefault(s tidemill.GateSpec) int64 { return defaultMost / defaultRows * s.MinExamples }
 
-// rival names the predictor that a candidate is compared with, for messages: the baseline, the champion or the anchor.
-func rival(name string, r *Rival) string {
+// opponentName names the predictor that a candidate is compared with, for messages: the baseline, the champion or the anchor.
+func opponentName(name string, r *Rival) string {
 	if name == CheckPrior {
 		return "the constant baseline"
 	}
-	return "the " + strings.TrimPrefix(name, "vs_") + ", version " + number(r.Version)
+	return "the " + strings.TrimPrefix(name, "vs_") + ", version " + formatThousands(r.Version)
 }

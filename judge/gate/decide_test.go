@@ -84,11 +84,11 @@ func TestDecide(t *testing.T) {
 
 func TestNeeded(t *testing.T) {
 	for alpha, want := range map[float64]float64{0.01: 3.4, 0.001: 4.1} {
-		if got := needed(alpha, 1000); got != want {
+		if got := requiredLead(alpha, 1000); got != want {
 			t.Errorf("an error probability of %v asks for %v standard errors, want %v", alpha, got, want)
 		}
 	}
-	if got := needed(0.01, 200); got != 3.6 {
+	if got := requiredLead(0.01, 200); got != 3.6 {
 		t.Errorf("with fewer rows %v standard errors are needed, want 3.6", got)
 	}
 }

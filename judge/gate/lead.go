@@ -122,10 +122,10 @@ func (l *Lead) Margin() (margin float64, ok bool) {
 // chosen so that an error probability of 0.01 needs 3.4 standard errors, the threshold used in the simulations.
 const logTestSpan = 2.42
 
-// needed returns the lead, in standard errors, that keeps the error probability at alpha under repeated testing. It is
+// requiredLead returns the lead, in standard errors, that keeps the error probability at alpha under repeated testing. It is
 // rounded up to one decimal. least is the number of rows at the first test; an earlier first test means more tests, and
 // so a higher threshold.
-func needed(alpha float64, least int64) float64 {
+func requiredLead(alpha float64, least int64) float64 {
 	span := logTestSpan + math.Log(max(1, defaultRows/float64(max(least, provisionalRows))))
 	low, high := 1.0, 10.0
 	for range 24 {

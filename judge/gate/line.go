@@ -40,10 +40,10 @@ type Line struct {
 	open    *Offer                 // the newest version while it waits for its decision
 	last    int64                  // the version in the newest champion record; 0 if there is no record or it is a withdrawal
 	pending *tidemill.Check        // the evidence for a takeover that has no champion record yet
-	now     means                  // mean losses of the champion (in the field Newest) and of the baseline on the newest rows
-	past    means                  // mean losses of the champion and the baseline on the previous full sample of watchRows rows
+	now     lossVersusBaseline     // mean losses of the champion (in the field Newest) and of the baseline on the newest rows
+	past    lossVersusBaseline     // mean losses of the champion and the baseline on the previous full sample of watchRows rows
 	out     []Outcome
-	tally   tally // losses of the served predictions since the last call of Tell
+	tally   servedLossTally // losses of the served predictions since the last call of Tell
 
 	leastLimit   float64 // the lowest threshold for replacing a champion, in nats of summed excess loss
 	incomparable bool    // whether the anchor could not be scored on the last rows
@@ -60,7 +60,7 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 	l := &Line{cfg: cfg, logs: logs, cuts: map[int64]tidemill.Cut{}, last: cfg.Champion.Version, leastLimit: lostLimit + math.Log(0.01/cfg.Gate.Alpha)}
 	if s != nil {
 		l.s = *s
-		l.s.Parked, l.s.Ahead, l.s.Due, l.s.Since, l.s.Between = accounts{}, 0, false, 0, 0
+		l.s.Parked, l.s.Ahead, l.s.Due, l.s.Since, l.s.Between = parkedLossSums{}, 0, false, 0, 0
 		l.s.Counted, l.s.Challengers = s.Counted.Clone(), slices.Clone(s.Challengers)
 		for s.Counted != nil && len(l.s.Counted) < cfg.Partitions { // the topic has gained partitions
 			l.s.Counted = append(l.s.Counted, 0)
@@ -74,16 +74,16 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 	switch c := cfg.Champion.Version; {
 	case cfg.ByHand:
 		l.s.Kept, l.s.ByHand = c, true
-		l.serve(byKept)
-	case c == l.version(), l.s.Serves == byNewest && l.s.Newest > c:
+		l.switchChampion(byKept)
+	case c == l.servingVersion(), l.s.Serves == byNewest && l.s.Newest > c:
 		// Keep the stored state. If the newest version has no champion record yet, it will be offered again.
 	case c == 0:
-		l.serve(byConstant)
+		l.switchChampion(byConstant)
 	case c == l.s.Newest:
-		l.serve(byNewest)
+		l.switchChampion(byNewest)
 	default:
 		l.s.Kept = c
-		l.serve(byKept)
+		l.switchChampion(byKept)
 	}
 	if s != nil && s.Kept != l.s.Kept {
 		l.s.Figures.Kept = newestRows{}
@@ -102,9 +102,9 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 			l.announcePending()
 		}
 	case Answered:
-		err = l.answered(&e)
+		err = l.addAnsweredRows(&e)
 	case Delayed:
-		err = l.delayed(&e)
+		err = l.addDelayedLosses(&e)
 	case LabelRuns:
 		l.setRuns(e)
 	case History:
@@ -114,13 +114,13 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 	case Lacking:
 		l.setLacking(&e)
 	case ByHand:
-		err = l.choose(e, e.Kind+" by an operator: the gate's tests were skipped")
+		err = l.forceChampion(e, e.Kind+" by an operator: the gate's tests were skipped")
 	case Fallback:
-		err = l.choose(ByHand{e.Version, e.Cut, KindRollback, byGate, e.Why, e.Mechanics}, "it has served before, so it was not tested again")
+		err = l.forceChampion(ByHand{e.Version, e.Cut, KindRollback, byGate, e.Why, e.Mechanics}, "it has served before, so it was not tested again")
 	case Release:
-		err = l.release(e)
+		err = l.endOperatorChoice(e)
 	case End:
-		l.end()
+		l.decideRemaining()
 	default:
 		err = tidemill.Invalid("unknown event %T", "", e)
 	}
@@ -137,8 +137,8 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 	return out, err
 }
 
-// version returns the serving version, or 0 for the baseline.
-func (l *Line) version() int64 {
+// servingVersion returns the serving version, or 0 for the baseline.
+func (l *Line) servingVersion() int64 {
 	switch l.s.Serves {
 	case byKept:
 		return l.s.Kept
@@ -149,10 +149,10 @@ func (l *Line) version() int64 {
 }
 
 // Champion implements Rule.
-func (l *Line) Champion() Serving { return l.serving(l.version()) }
+func (l *Line) Champion() Serving { return l.versionWithCut(l.servingVersion()) }
 
 // Anchor implements Rule. It returns the version that is kept as a fallback (LineState.Kept).
-func (l *Line) Anchor() Serving { return l.serving(l.s.Kept) }
+func (l *Line) Anchor() Serving { return l.versionWithCut(l.s.Kept) }
 
 // SetAnchorOutside records whether the anchor is an import, a rival's version or a version of an earlier job. The
 // newest versions must be strictly better than such an anchor to replace it. The caller uses it after NewLine, ByHand
@@ -172,7 +172,7 @@ func (l *Line) ByHand() bool { return l.s.ByHand }
 func (l *Line) Frozen() bool { return l.s.Serves != byNewest }
 
 // Newest returns the line's newest version, whether or not it serves.
-func (l *Line) Newest() Serving { return l.serving(l.s.Newest) }
+func (l *Line) Newest() Serving { return l.versionWithCut(l.s.Newest) }
 
 // Answering lists the versions that may still have to serve: the newest, the anchor, and the version to return to if
 // the labels get stuck at one value.
@@ -187,7 +187,7 @@ func (l *Line) Answering() []int64 {
 }
 
 // Unit returns the factor that converts the loss on a row with this weight to nats, the unit of Offer.Worse.
-func (l *Line) Unit(weight float64) float64 { return l.s.Units.unit(weight, l.logs) }
+func (l *Line) Unit(weight float64) float64 { return l.s.Units.natsPerLoss(weight, l.logs) }
 
 // Counted returns the offsets up to which the gate has processed the losses of live rows. It is nil before the first
 // version.
@@ -199,7 +199,7 @@ func (l *Line) Began() tidemill.Cut { return l.s.Began }
 // Caught reports whether the job has made a version from all rows that were in the topic at its start.
 func (l *Line) Caught() bool { return l.s.Caught }
 
-func (l *Line) serving(version int64) Serving {
+func (l *Line) versionWithCut(version int64) Serving {
 	if version == 0 {
 		return Serving{}
 	}
@@ -222,7 +222,7 @@ func (l *Line) offer(e *Offer) error {
 		l.s.Counted = e.Ready.Max(e.Cut)
 		l.s.Began = l.s.Counted.Clone()
 	}
-	v, reason, checks := Decide(mechanical(l.cfg.Gate), Facts{Mechanics: e.Mechanics})
+	v, reason, checks := Decide(withoutStatisticalTests(l.cfg.Gate), Facts{Mechanics: e.Mechanics})
 	checks = checks[:len(checks)-1] // drop the placeholder for the statistical tests
 	switch {
 	case v.Decision != tidemill.Published:
@@ -232,19 +232,19 @@ func (l *Line) offer(e *Offer) error {
 		}
 		return nil
 	case e.Elsewhere && e.Rival != "":
-		l.copied(e, checks)
+		l.decideRivalCopy(e, checks)
 		return nil
 	case e.Elsewhere:
-		l.challenge(e)
+		l.addChallenger(e)
 		return nil
 	case e.Version < l.s.Newest:
-		l.decide(e.Version, tidemill.Superseded, "version "+number(l.s.Newest)+" is newer", checks)
+		l.decide(e.Version, tidemill.Superseded, "version "+formatThousands(l.s.Newest)+" is newer", checks)
 		return nil
 	case e.Version > l.s.Newest:
 
-		l.s.Parts.close()
+		l.s.Parts.finishVersion()
 		l.s.Present = e.Present
-		l.s.History.offered(e)
+		l.s.History.noteOfferedVersion(e)
 		if l.s.Label.Stands {
 			l.decide(e.Version, tidemill.Rejected, l.stuckReason(), checks)
 			return nil
@@ -258,11 +258,11 @@ func (l *Line) offer(e *Offer) error {
 			l.supersede(e.Version)
 		}
 		l.s.Newest, l.s.Held = e.Version, 0
-		l.mark(e)
+		l.addDelayedVersion(e)
 	}
 	l.cuts[e.Version] = e.Cut
 	l.open = e
-	l.forget()
+	l.dropUnusedCuts()
 	if e.Last && !l.s.Caught {
 		l.s.Caught = true
 		l.judgeWhole()
@@ -278,7 +278,7 @@ func (l *Line) offer(e *Offer) error {
 // Trails reports whether a version fails the check against its predecessor. On the newest rows it must be far behind
 // the predecessor, and no better than the baseline. A version that wins on the very last rows has followed a change.
 func (l *Line) Trails(e *Offer) bool {
-	return l.s.Newest != 0 && trailing(e.Worse) >= trailLimit && !(e.Loss < e.Baseline) && leading(e.Worse) < lostLimit
+	return l.s.Newest != 0 && recentExcessLoss(e.Worse) >= trailLimit && !(e.Loss < e.Baseline) && maxRecentGain(e.Worse) < lostLimit
 }
 
 // updatable reports whether the newest champion record names the job's newest version, so that it may have live updates.
@@ -291,7 +291,7 @@ func (l *Line) updatable() bool {
 func (l *Line) stopUpdates(rejected int64) {
 	l.s.Held++
 	if l.s.Held == 1 && l.s.Caught && !l.s.Label.Stands && l.updatable() {
-		l.publish("version " + number(rejected) + " was rejected, so this one serves without live updates until a newer one is accepted")
+		l.publish("version " + formatThousands(rejected) + " was rejected, so this one serves without live updates until a newer one is accepted")
 	}
 }
 
@@ -299,11 +299,11 @@ func (l *Line) stopUpdates(rejected int64) {
 // that time.
 func (l *Line) announcePending() {
 	switch {
-	case l.last == l.version() || l.s.ByHand:
+	case l.last == l.servingVersion() || l.s.ByHand:
 	case l.pending != nil:
-		l.announce(l.last, *l.pending)
+		l.emitTakeover(l.last, *l.pending)
 	default: // after a restart, the champion record is older than the state
-		l.announce(l.last, tidemill.Check{Name: CheckLine, Status: Passed, Detail: l.routineReason()})
+		l.emitTakeover(l.last, tidemill.Check{Name: CheckLine, Status: Passed, Detail: l.routineReason()})
 	}
 	l.pending = nil
 }
@@ -318,18 +318,18 @@ func (l *Line) announcePending() {
 func (l *Line) judgeWhole() {
 	s := &l.s
 	l.reviewVeto()
-	if s.ByHand || s.Serves == byNewest || s.vetoed(byNewest) || l.awaitsInputs(byNewest) || s.Judged < l.minJudged() || l.open == nil {
+	if s.ByHand || s.Serves == byNewest || s.isVetoedByDelayedLoss(byNewest) || l.awaitsInputs(byNewest) || s.Judged < l.minJudged() || l.open == nil {
 		return
 	}
 	p, lead, without := s.Parts, min(s.Whole[byConstant], s.Whole[s.Serves]), false
-	p.close()
+	p.finishVersion()
 	if lead < l.leastLimit && s.Serves == byConstant && p.Won > p.Lost && l.open.Loss < l.open.Baseline {
 		lead, without = lead-p.Worst[0]-p.Worst[1], true
 	}
 	if lead >= l.leastLimit {
 		check := l.wholeCheck(lead, without, p)
 		l.pending = &check
-		l.serve(byNewest)
+		l.switchChampion(byNewest)
 	} else if l.cfg.Delay.Forever && s.Serves == byConstant {
 		l.judgeFrozen()
 	}
@@ -343,12 +343,12 @@ func (l *Line) judgeFrozen() {
 	if lead := l.Unit(m.Weight) * (m.Constant - m.Newest); lead >= l.leastLimit {
 		check := l.frozenCheck(lead, m)
 		l.pending = &check
-		l.serve(byNewest)
+		l.switchChampion(byNewest)
 	}
 }
 
-// announce emits the decision and the champion record for a takeover. was is the version that served before.
-func (l *Line) announce(was int64, evidence tidemill.Check) {
+// emitTakeover emits the decision and the champion record for a takeover. was is the version that served before.
+func (l *Line) emitTakeover(was int64, evidence tidemill.Check) {
 	switch why := evidence.Detail; l.s.Serves {
 	case byConstant:
 		l.decide(was, tidemill.Rejected, "withdrawn: "+why, []tidemill.Check{evidence})
@@ -380,7 +380,7 @@ func (l *Line) addChampionRecord(kind string, version, anchor int64, why string)
 	l.out[len(l.out)-1].Champion = &tidemill.Champion{
 		Model: l.cfg.Model, Version: version, Anchor: anchor, Kind: kind, By: byGate, Why: why, Frozen: kind == KindGate && (l.s.Label.Stands || l.s.Held > 0),
 	}
-	l.last = l.version()
+	l.last = l.servingVersion()
 }
 
 // evidence lists the checks of the newest version. The mechanical checks are included only in its first decision.
@@ -388,7 +388,7 @@ func (l *Line) evidence(status string) []tidemill.Check {
 	if l.open == nil {
 		return []tidemill.Check{l.lineCheck(status)}
 	}
-	_, _, checks := Decide(mechanical(l.cfg.Gate), Facts{Mechanics: l.open.Mechanics})
+	_, _, checks := Decide(withoutStatisticalTests(l.cfg.Gate), Facts{Mechanics: l.open.Mechanics})
 	checks = append(checks[:len(checks)-1], l.lineCheck(status))
 	if len(l.open.Worse) > 0 {
 		checks = append(checks, l.predecessorCheck(l.open, Passed))
@@ -405,16 +405,16 @@ func (l *Line) decide(version int64, decision, reason string, checks []tidemill.
 // supersede marks the undecided newest version, which never served, as superseded by a newer one.
 func (l *Line) supersede(by int64) {
 	if l.s.Serves == byNewest {
-		l.decide(l.open.Version, tidemill.Superseded, "version "+number(by)+" arrived before this one served", l.evidence(Passed))
+		l.decide(l.open.Version, tidemill.Superseded, "version "+formatThousands(by)+" arrived before this one served", l.evidence(Passed))
 		l.open = nil
 		return
 	}
-	l.decide(l.open.Version, tidemill.Superseded, "version "+number(by)+" arrived before the job had passed the gate: "+l.waitReason(), l.evidence(Missing))
+	l.decide(l.open.Version, tidemill.Superseded, "version "+formatThousands(by)+" arrived before the job had passed the gate: "+l.waitReason(), l.evidence(Missing))
 	l.open = nil
 }
 
-// forget drops the cuts of versions that can no longer serve.
-func (l *Line) forget() {
+// dropUnusedCuts drops the cuts of versions that can no longer serve.
+func (l *Line) dropUnusedCuts() {
 	for v := range l.cuts {
 		if v != l.s.Newest && v != l.s.Kept && v != l.s.Label.Before {
 			delete(l.cuts, v)
@@ -422,8 +422,8 @@ func (l *Line) forget() {
 	}
 }
 
-// choose makes a version serve without a test. If an operator chose it, it serves until Release.
-func (l *Line) choose(e ByHand, instead string) error {
+// forceChampion makes a version serve without a test. If an operator chose it, it serves until Release.
+func (l *Line) forceChampion(e ByHand, instead string) error {
 	o, err := untestedOutcome(&l.cfg, e, instead)
 	if err != nil {
 		return err
@@ -437,15 +437,15 @@ func (l *Line) choose(e ByHand, instead string) error {
 	l.cuts[e.Version] = e.Cut.Clone()
 	l.setAnchor(e.Version)
 	l.last = e.Version
-	l.serve(byKept)
-	l.forget()
+	l.switchChampion(byKept)
+	l.dropUnusedCuts()
 	return nil
 }
 
-// release ends an operator's choice of champion, and lets the newest version serve. It drops an anchor that the model's
+// endOperatorChoice ends an operator's choice of champion, and lets the newest version serve. It drops an anchor that the model's
 // own job did not make, and restarts the challengers' comparisons, because either could otherwise take over again at
 // once.
-func (l *Line) release(e Release) error {
+func (l *Line) endOperatorChoice(e Release) error {
 	s := &l.s
 	switch {
 	case e.By == "" || e.Why == "":
@@ -470,25 +470,25 @@ func (l *Line) release(e Release) error {
 	if s.Outside {
 		l.setAnchor(0)
 	}
-	l.serve(byNewest)
+	l.switchChampion(byNewest)
 	l.publish(e.Why)
 	o := &l.out[len(l.out)-1]
 	o.Decision.By, o.Champion.By = e.By, e.By
 	return nil
 }
 
-// end decides on the waiting versions when no more rows will come.
-func (l *Line) end() {
+// decideRemaining decides on the waiting versions when no more rows will come.
+func (l *Line) decideRemaining() {
 	if !l.s.Caught {
 		l.judgeWhole()
 		l.announcePending()
 	}
 	l.s.Caught = true
-	for _, c := range l.s.single() {
-		l.decide(c.Version, tidemill.Held, "more labelled rows are needed: "+l.comparisonSummary(&c)+". `tidemill promote "+l.cfg.Model+"@"+number(c.Version)+" --why …` serves it anyway", []tidemill.Check{c.check(Missing, l.cfg.unit())})
+	for _, c := range l.s.versionChallengers() {
+		l.decide(c.Version, tidemill.Held, "more labelled rows are needed: "+l.comparisonSummary(&c)+". `tidemill promote "+l.cfg.Model+"@"+formatThousands(c.Version)+" --why …` serves it anyway", []tidemill.Check{c.check(Missing, l.cfg.unit())})
 	}
 	if l.open != nil {
-		l.decide(l.open.Version, tidemill.Held, l.waitReason()+". `tidemill promote "+l.cfg.Model+"@"+number(l.open.Version)+" --why …` serves it anyway", l.evidence(Missing))
+		l.decide(l.open.Version, tidemill.Held, l.waitReason()+". `tidemill promote "+l.cfg.Model+"@"+formatThousands(l.open.Version)+" --why …` serves it anyway", l.evidence(Missing))
 		l.open = nil
 	}
 }
@@ -497,7 +497,7 @@ func (l *Line) end() {
 // undecided.
 func (l *Line) Standings() []Standing {
 	var out []Standing
-	for _, c := range l.s.single() {
+	for _, c := range l.s.versionChallengers() {
 		out = append(out, Standing{Version: c.Version, Rows: c.Rows, Reason: "being compared with the champion: " + l.comparisonSummary(&c), Checks: []tidemill.Check{c.check(Missing, l.cfg.unit())}})
 	}
 	if l.open != nil {
@@ -527,9 +527,9 @@ func (l *Line) Watch() string {
 	return ""
 }
 
-// mechanical returns s with the statistical tests turned off. Only the checks of a version's files remain, which even a
+// withoutStatisticalTests returns s with the statistical tests turned off. Only the checks of a version's files remain, which even a
 // manual promote does not skip.
-func mechanical(s tidemill.GateSpec) tidemill.GateSpec {
+func withoutStatisticalTests(s tidemill.GateSpec) tidemill.GateSpec {
 	s.Mode = tidemill.GateOff
 	return s
 }

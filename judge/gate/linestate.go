@@ -23,9 +23,9 @@ type LineState struct {
 
 	// Lost sums the champion's excess loss over each other predictor, and Stretch describes the rows in each of these
 	// sums. Saved sums the anchor's excess loss over the newest versions.
-	Lost    [numPredictors]Account `json:"lost"`
-	Stretch [numPredictors]stretch `json:"stretch,omitzero"`
-	Saved   Account                `json:"saved,omitzero"`
+	Lost    [numPredictors]Account              `json:"lost"`
+	Stretch [numPredictors]meanLossesSinceReset `json:"stretch,omitzero"`
+	Saved   Account                             `json:"saved,omitzero"`
 	// High is the peak that each sum in Lost has reached while a version served. Record is the highest peak from which
 	// that sum has later returned to 0.
 	High   [numPredictors]float64 `json:"high,omitzero"`
@@ -36,72 +36,72 @@ type LineState struct {
 	// Whole is each predictor's excess loss over the newest versions, on the whole initial backlog. Parts splits the
 	// baseline's excess loss by version.
 	Whole [numPredictors]float64 `json:"whole"`
-	Parts parts                  `json:"parts,omitzero"`
+	Parts backlogLeads           `json:"parts,omitzero"`
 	// Debt is the excess loss of serving versions over the baseline that they have not made up for.
 	Debt float64 `json:"debt,omitempty"`
 
-	Units nats   `json:"units"`
-	Means means  `json:"means"` // mean losses since the last takeover
-	Label labels `json:"label"`
+	Units natConverter       `json:"units"`
+	Means lossVersusBaseline `json:"means"` // mean losses since the last takeover
+	Label stuckLabelDetector `json:"label"`
 	// Challengers are the imports and rivals that are compared with the champion.
 	Challengers []Challenger `json:"challengers,omitempty"`
 	// Lacks lists the columns that the newest version reads, and that both the anchor and requests lack.
 	Lacks string `json:"lacks,omitempty"`
 	// Delayed is the state of scoring at the label delay. The registry also reads Delayed.Marks, and keeps the files of
 	// the versions listed there.
-	Delayed delayed `json:"delayed,omitzero"`
-	Figures figures `json:"figures,omitzero"`
-	Present Present `json:"present,omitzero"`
-	History history `json:"history,omitzero"`
+	Delayed delayedLossState `json:"delayed,omitzero"`
+	Figures servedLossState  `json:"figures,omitzero"`
+	Present Present          `json:"present,omitzero"`
+	History backfillState    `json:"history,omitzero"`
 
 	// Only earlier releases use these fields.
-	Parked  accounts `json:"parked,omitzero"`
-	Ahead   float64  `json:"ahead,omitempty"`
-	Due     bool     `json:"due,omitempty"`
-	Since   float64  `json:"since,omitempty"`
-	Between float64  `json:"between,omitempty"`
+	Parked  parkedLossSums `json:"parked,omitzero"`
+	Ahead   float64        `json:"ahead,omitempty"`
+	Due     bool           `json:"due,omitempty"`
+	Since   float64        `json:"since,omitempty"`
+	Between float64        `json:"between,omitempty"`
 }
 
-// accounts is the type of LineState.Parked.
-type accounts struct {
-	Lost    [numPredictors]Account `json:"lost"`
-	Stretch [numPredictors]stretch `json:"stretch"`
-	Saved   Account                `json:"saved"`
-	High    [numPredictors]float64 `json:"high"`
+// parkedLossSums is the type of LineState.Parked.
+type parkedLossSums struct {
+	Lost    [numPredictors]Account              `json:"lost"`
+	Stretch [numPredictors]meanLossesSinceReset `json:"stretch"`
+	Saved   Account                             `json:"saved"`
+	High    [numPredictors]float64              `json:"high"`
 }
 
 // clearLost restarts the sum of the champion's excess loss over one predictor.
 func (s *LineState) clearLost(against int) {
-	s.Lost[against], s.Stretch[against] = Account{}, stretch{}
+	s.Lost[against], s.Stretch[against] = Account{}, meanLossesSinceReset{}
 }
 
-// stretch has the weighted mean losses of the champion and another predictor, in the loss's own unit. It covers the
+// meanLossesSinceReset has the weighted mean losses of the champion and another predictor, in the loss's own unit. It covers the
 // rows since the champion's summed excess loss over that predictor was last 0.
-type stretch struct {
+type meanLossesSinceReset struct {
 	Rows   int64   `json:"rows,omitempty"`
 	Weight float64 `json:"weight,omitempty"`
 	Served float64 `json:"served,omitempty"`
 	Other  float64 `json:"other,omitempty"`
 }
 
-func (s *stretch) add(weight, served, other float64) {
+func (s *meanLossesSinceReset) add(weight, served, other float64) {
 	s.Rows++
 	s.Weight += weight
 	s.Served += weight / s.Weight * (served - s.Served)
 	s.Other += weight / s.Weight * (other - s.Other)
 }
 
-// parts summarizes each version's lead on the initial backlog: the baseline's total loss minus the version's, in nats.
-type parts struct {
+// backlogLeads summarizes each version's lead on the initial backlog: the baseline's total loss minus the version's, in nats.
+type backlogLeads struct {
 	Open  float64    `json:"open,omitempty"` // nats by which the newest version has beaten the baseline so far
 	Won   int        `json:"won,omitempty"`  // number of earlier versions that beat the baseline
 	Lost  int        `json:"lost,omitempty"` // number of earlier versions that did worse than the baseline
 	Worst [2]float64 `json:"worst,omitzero"` // the two worst results against the baseline, in nats, ascending; neither is above 0
 }
 
-// close adds the newest version's result against the baseline to the summary, and starts a new sum for the next
+// finishVersion adds the newest version's result against the baseline to the summary, and starts a new sum for the next
 // version.
-func (p *parts) close() {
+func (p *backlogLeads) finishVersion() {
 	switch {
 	case p.Open > 0:
 		p.Won++
@@ -112,15 +112,15 @@ func (p *parts) close() {
 	p.Open = 0
 }
 
-// means holds the weighted mean losses of a predictor (Newest) and the baseline (Constant), in the loss's own unit.
-type means struct {
+// lossVersusBaseline holds the weighted mean losses of a predictor (Newest) and the baseline (Constant), in the loss's own unit.
+type lossVersusBaseline struct {
 	Rows     int64   `json:"rows,omitempty"`
 	Weight   float64 `json:"weight,omitempty"`
 	Newest   float64 `json:"newest,omitempty"`
 	Constant float64 `json:"constant,omitempty"`
 }
 
-func (m *means) add(weight, newest, constant float64) {
+func (m *lossVersusBaseline) add(weight, newest, constant float64) {
 	m.Rows++
 	m.Weight += weight
 	m.Newest += weight / m.Weight * (newest - m.Newest)

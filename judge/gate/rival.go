@@ -36,25 +36,25 @@ func (l *Line) rival(name string) *Challenger {
 	return nil
 }
 
-// leads reports whether c is a rival job whose version is the champion, chosen by the gate and not by an operator.
-func (l *Line) leads(c *Challenger) bool {
-	return c.Rival != "" && c.Version != 0 && c.Version == l.version() && !l.s.ByHand
+// isRivalChampion reports whether c is a rival job whose version is the champion, chosen by the gate and not by an operator.
+func (l *Line) isRivalChampion(c *Challenger) bool {
+	return c.Rival != "" && c.Version != 0 && c.Version == l.servingVersion() && !l.s.ByHand
 }
 
 // Due reports whether a copy of a rival's newest version would serve: the rival is proven better, or serves already.
 func (l *Line) Due(rival string) bool {
 	c := l.rival(rival)
-	return c != nil && (l.leads(c) || l.wins(c))
+	return c != nil && (l.isRivalChampion(c) || l.challengerWins(c))
 }
 
-// copied decides on a copy of a rival's newest version that has passed the mechanical checks.
-func (l *Line) copied(e *Offer, checks []tidemill.Check) {
+// decideRivalCopy decides on a copy of a rival's newest version that has passed the mechanical checks.
+func (l *Line) decideRivalCopy(e *Offer, checks []tidemill.Check) {
 	if !l.Due(e.Rival) {
 		l.decide(e.Version, tidemill.Superseded, "rival "+e.Rival+" is no longer proven better than the champion", checks)
 		return
 	}
 	c := l.rival(e.Rival)
-	first := !l.leads(c)
+	first := !l.isRivalChampion(c)
 	c.Version, c.Cut = e.Version, e.Cut
 	if first {
 		l.takeOver(c, "rival "+e.Rival+" takes over: "+l.comparisonSummary(c), checks)
@@ -66,7 +66,7 @@ func (l *Line) copied(e *Offer, checks []tidemill.Check) {
 	l.decide(e.Version, tidemill.Published, why, checks)
 	l.addChampionRecord(KindTakeover, e.Version, e.Version, why)
 	l.out[len(l.out)-1].Routine = true
-	l.forget()
+	l.dropUnusedCuts()
 }
 
 // RivalStanding reports whether a rival serves, and describes its state for users.
@@ -74,8 +74,8 @@ func (l *Line) RivalStanding(rival string) (serves bool, state string) {
 	switch c := l.rival(rival); {
 	case c == nil:
 		return false, ""
-	case l.leads(c):
-		return true, "serves as version " + number(c.Version)
+	case l.isRivalChampion(c):
+		return true, "serves as version " + formatThousands(c.Version)
 	default:
 		return false, l.comparisonSummary(c)
 	}

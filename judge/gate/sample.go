@@ -1,7 +1,7 @@
 package gate
 
-// sample accumulates the rows on which a model is compared with the baseline, the champion and the anchor.
-type sample struct {
+// comparisonSample accumulates the rows on which a model is compared with the baseline, the champion and the anchor.
+type comparisonSample struct {
 	rows, events int64
 	weight       float64
 	// Weighted sums of the losses of the model itself, the baseline, the champion and the anchor.
@@ -18,7 +18,7 @@ type row struct {
 	own, prior, champion, anchor float64
 }
 
-func (s *sample) add(r row, margin float64) {
+func (s *comparisonSample) add(r row, margin float64) {
 	s.rows++
 	if r.event {
 		s.events++
@@ -34,11 +34,11 @@ func (s *sample) add(r row, margin float64) {
 	s.superior.Add(r.weight * (r.anchor - r.own))
 }
 
-// whole reports whether the last row completed a block. Leads are tested only at these points.
-func (s *sample) whole() bool { return s.vsPrior.Whole() }
+// isBlockComplete reports whether the last row completed a block. Leads are tested only at these points.
+func (s *comparisonSample) isBlockComplete() bool { return s.vsPrior.Whole() }
 
-// against returns the Rival for a version, given the sum of its losses and the model's lead over it.
-func (s *sample) against(version int64, loss float64, l *Lead) Rival {
+// comparisonWith returns the Rival for a version, given the sum of its losses and the model's lead over it.
+func (s *comparisonSample) comparisonWith(version int64, loss float64, l *Lead) Rival {
 	r := Rival{There: true, Version: version, Loss: loss / s.weight}
 	r.Lead, r.Swings = l.Errors()
 	return r

@@ -15,57 +15,57 @@ const unscoredBits = 0x7fc0_7c0d
 
 func isUnscored(x float32) bool { return math.Float32bits(x) == unscoredBits }
 
-// window holds a Book's most recent rows in order of arrival, with the loss of each model that was scored on them. Each
+// lossWindow holds a Book's most recent rows in order of arrival, with the loss of each model that was scored on them. Each
 // row has an absolute index within its partition, and a sequence number over all partitions. Both only grow.
-type window struct {
+type lossWindow struct {
 	size  int // maximum number of rows to keep
-	parts []partition
+	parts []partitionRows
 	order []int32 // partition of each kept row, in arrival order
 	head  int     // number of dropped entries at the front of window.order
 	first int64   // sequence number of the oldest kept row
 }
 
-// partition holds the window's rows of one partition, in offset order.
-type partition struct {
+// partitionRows holds the window's rows of one partition, in offset order.
+type partitionRows struct {
 	offsets []int64
 	prior   []float32
 	weight  []float32
 	event   []bool // whether each row has a minority label
-	losses  map[int64]*column
+	losses  map[int64]*lossColumn
 	head    int   // number of dropped entries at the front of the per-row slices
 	base    int64 // absolute index of the oldest kept row
 	next    int64 // offset after the last row seen; -1 before the first
 }
 
-// column is one model's losses, aligned with partition.offsets.
-type column struct {
+// lossColumn is one model's losses, aligned with partition.offsets.
+type lossColumn struct {
 	loss   []float32
 	cut    int64 // rows below this offset never count for this model
 	scored int64 // absolute index before which no row in the window still needs this model's loss
 }
 
-func newWindow(partitions, size int) *window {
-	w := &window{size: size, parts: make([]partition, partitions)}
+func newWindow(partitions, size int) *lossWindow {
+	w := &lossWindow{size: size, parts: make([]partitionRows, partitions)}
 	for i := range w.parts {
-		w.parts[i] = partition{losses: map[int64]*column{}, next: -1}
+		w.parts[i] = partitionRows{losses: map[int64]*lossColumn{}, next: -1}
 	}
 	return w
 }
 
 // end is the sequence number after the last row.
-func (w *window) end() int64 { return w.first + int64(len(w.order)-w.head) }
+func (w *lossWindow) end() int64 { return w.first + int64(len(w.order)-w.head) }
 
-// at returns the partition of the row with sequence number seq, which must be kept.
-func (w *window) at(seq int64) int { return int(w.order[w.head+int(seq-w.first)]) }
+// partitionAt returns the partition of the row with sequence number seq, which must be kept.
+func (w *lossWindow) partitionAt(seq int64) int { return int(w.order[w.head+int(seq-w.first)]) }
 
-// model adds a column for the losses of a version with the given cut, unless it has one.
-func (w *window) model(version int64, cut tidemill.Cut) {
+// addModelColumn adds a column for the losses of a version with the given cut, unless it has one.
+func (w *lossWindow) addModelColumn(version int64, cut tidemill.Cut) {
 	for i := range w.parts {
 		p := &w.parts[i]
 		if p.losses[version] != nil {
 			continue
 		}
-		c := &column{loss: make([]float32, len(p.offsets)), scored: p.base, cut: offsetAt(cut, i)}
+		c := &lossColumn{loss: make([]float32, len(p.offsets)), scored: p.base, cut: offsetAt(cut, i)}
 		for j := range c.loss {
 			c.loss[j] = unscored
 		}
@@ -73,26 +73,26 @@ func (w *window) model(version int64, cut tidemill.Cut) {
 	}
 }
 
-// forget drops a model's losses.
-func (w *window) forget(version int64) {
+// dropModelColumn drops a model's losses.
+func (w *lossWindow) dropModelColumn(version int64) {
 	for i := range w.parts {
 		delete(w.parts[i].losses, version)
 	}
 }
 
 // end is the absolute index after the last row.
-func (p *partition) end() int64 { return p.base + int64(len(p.offsets)-p.head) }
+func (p *partitionRows) end() int64 { return p.base + int64(len(p.offsets)-p.head) }
 
-// known returns the weight, event flag and baseline loss of the row at a position. It returns false if the row does not
+// rowValues returns the weight, event flag and baseline loss of the row at a position. It returns false if the row does not
 // count.
-func (p *partition) known(at int) (r row, ok bool) {
+func (p *partitionRows) rowValues(at int) (r row, ok bool) {
 	r = row{weight: float64(p.weight[at]), event: p.event[at], prior: float64(p.prior[at])}
 	return r, r.weight > 0 && finite(r.weight) && finite(r.prior)
 }
 
 // lossOr returns a version's loss on the row at a position. It returns constant if the window lacks that version or the
 // loss is not finite.
-func (p *partition) lossOr(constant float64, version int64, at int) float64 {
+func (p *partitionRows) lossOr(constant float64, version int64, at int) float64 {
 	if c := p.losses[version]; c != nil {
 		if x := float64(c.loss[at]); finite(x) {
 			return x
@@ -101,23 +101,23 @@ func (p *partition) lossOr(constant float64, version int64, at int) float64 {
 	return constant
 }
 
-// row converts the absolute index i to a position in p's slices.
-func (p *partition) row(i int64) int { return p.head + int(i-p.base) }
+// positionOf converts the absolute index i to a position in p's slices.
+func (p *partitionRows) positionOf(i int64) int { return p.head + int(i-p.base) }
 
 // find returns the position of the first kept row with an offset ≥ offset.
-func (p *partition) find(offset int64) int {
+func (p *partitionRows) find(offset int64) int {
 	return p.head + sort.Search(len(p.offsets)-p.head, func(i int) bool { return p.offsets[p.head+i] >= offset })
 }
 
 // unscoredFrom returns the first offset at which a version still has to be scored. It ignores the rows before the given
 // offset.
-func (p *partition) unscoredFrom(version, from int64) int64 {
+func (p *partitionRows) unscoredFrom(version, from int64) int64 {
 	c := p.losses[version]
 	if c == nil {
 		return from
 	}
 	p.skipScored(c)
-	i := max(p.row(c.scored), p.find(max(from, c.cut)))
+	i := max(p.positionOf(c.scored), p.find(max(from, c.cut)))
 	for i < len(p.offsets) && !isUnscored(c.loss[i]) {
 		i++
 	}
@@ -128,15 +128,15 @@ func (p *partition) unscoredFrom(version, from int64) int64 {
 }
 
 // skipScored advances c.scored past the rows that need no more scoring.
-func (p *partition) skipScored(c *column) {
+func (p *partitionRows) skipScored(c *lossColumn) {
 	c.scored = max(c.scored, p.base)
-	for i := p.row(c.scored); i < len(c.loss) && (p.offsets[i] < c.cut || !isUnscored(c.loss[i])); i++ {
+	for i := p.positionOf(c.scored); i < len(c.loss) && (p.offsets[i] < c.cut || !isUnscored(c.loss[i])); i++ {
 		c.scored++
 	}
 }
 
 // append adds a new row, marked as unscored for every model, and returns its position.
-func (w *window) append(part int, offset int64, prior, weight float32, event bool) int {
+func (w *lossWindow) append(part int, offset int64, prior, weight float32, event bool) int {
 	p := &w.parts[part]
 	p.offsets = append(p.offsets, offset)
 	p.prior = append(p.prior, prior)
@@ -150,7 +150,7 @@ func (w *window) append(part int, offset int64, prior, weight float32, event boo
 }
 
 // trim drops the oldest rows beyond the window's size.
-func (w *window) trim() {
+func (w *lossWindow) trim() {
 	for len(w.order)-w.head > w.size {
 		p := &w.parts[w.order[w.head]]
 		p.head++
@@ -167,7 +167,7 @@ func (w *window) trim() {
 	}
 }
 
-func (p *partition) compact() {
+func (p *partitionRows) compact() {
 	p.offsets = append(p.offsets[:0], p.offsets[p.head:]...)
 	p.prior = append(p.prior[:0], p.prior[p.head:]...)
 	p.weight = append(p.weight[:0], p.weight[p.head:]...)
@@ -178,8 +178,8 @@ func (p *partition) compact() {
 	p.head = 0
 }
 
-// storable replaces any NaN by the standard NaN, so that it cannot be mistaken for unscored.
-func storable(x float32) float32 {
+// canonicalizeNaN replaces any NaN by the standard NaN, so that it cannot be mistaken for unscored.
+func canonicalizeNaN(x float32) float32 {
 	if x != x {
 		return float32(math.NaN())
 	}

@@ -22,40 +22,40 @@ type Core struct {
 	ready           bool   // the state is usable: it was restored to the generation's cut, or arrived with the first shard from another server
 	broken          bool   // a shard that is assigned to this server is missing
 	shards          []bool // whether this server owns a shard, indexed by shard
-	in              map[int]*incoming
+	in              map[int]*incomingShard
 	outgoing        map[int]uint64 // number of the newest copy sent to another server, by shard
 	copies          uint64         // number of shard copies sent so far
 	round           int64          // last round applied (staleness 0)
 	examples        int64          // number of examples applied so far, over all partitions
-	ledger          []mark
-	epochs          []uint64 // newest known epoch, indexed by partition
-	members         []int    // partitions that take part in the incomplete round
-	gathered        []entry  // buffered pushes of the incomplete round, by ascending partition
-	waiting         []waiter // pulls that cannot be served yet
-	pendingSnapshot *Event   // snapshot request that waits for its round or cut; nil if none
-	basis           basis    // possible bases of the next snapshot
-	deltas          deltas
+	ledger          []ledgerEntry
+	epochs          []uint64      // newest known epoch, indexed by partition
+	members         []int         // partitions that take part in the incomplete round
+	gathered        []pendingPush // buffered pushes of the incomplete round, by ascending partition
+	waiting         []waitingPull // pulls that cannot be served yet
+	pendingSnapshot *Event        // snapshot request that waits for its round or cut; nil if none
+	basis           snapshotBases // possible bases of the next snapshot
+	deltas          deltaState
 	out             []Effect
 }
 
-// mark records which offsets of one partition have been applied. This server has applied all offsets below mark.next,
+// ledgerEntry records which offsets of one partition have been applied. This server has applied all offsets below mark.next,
 // and every shard has applied all offsets below mark.floor. mark.last lists the ranges between these two offsets as
 // they were pushed.
-type mark struct {
+type ledgerEntry struct {
 	floor, next int64
 	last        []tidemill.Range
 }
 
-type entry struct {
+type pendingPush struct {
 	partition int
 	rng       tidemill.Range
 	examples  int64
 	payload   any
 }
 
-// waiter is a pull that cannot be served yet. At staleness 0 it waits until the previous round is applied. Otherwise it
+// waitingPull is a pull that cannot be served yet. At staleness 0 it waits until the previous round is applied. Otherwise it
 // waits until the partition's offsets below waiter.after are applied.
-type waiter struct {
+type waitingPull struct {
 	id        uint64
 	round     int64
 	partition int
@@ -189,7 +189,7 @@ type Effect struct {
 	Range      tidemill.Range
 	Before     int64
 	Payload    any
-	Held       wire.Held
+	Held       wire.PartitionProgress
 	Err        error
 	Base       Base
 	Attempt    int64
@@ -204,7 +204,7 @@ type Effect struct {
 
 // New returns a core that has no assignment yet and refuses everything but Assign.
 func New(staleness int) *Core {
-	return &Core{staleness: staleness, in: map[int]*incoming{}, outgoing: map[int]uint64{}}
+	return &Core{staleness: staleness, in: map[int]*incomingShard{}, outgoing: map[int]uint64{}}
 }
 
 // Step applies an event. The returned effects are valid until the next Step.
@@ -216,11 +216,11 @@ func (c *Core) Step(ev *Event) []Effect {
 	case Restored:
 		c.restored(ev)
 	case Pull:
-		if c.admit(ev) {
+		if c.admitRequest(ev) {
 			c.pull(ev)
 		}
 	case Push:
-		if c.admit(ev) {
+		if c.admitRequest(ev) {
 			c.push(ev)
 		}
 	case Fence:
@@ -228,19 +228,19 @@ func (c *Core) Step(ev *Event) []Effect {
 	case Snapshot:
 		c.snapshot(ev)
 	case Adopt:
-		c.adopt(ev)
+		c.startShardCopy(ev)
 	case Settle:
-		c.settle(ev)
+		c.fetchFinalChanges(ev)
 	case Fetched:
-		c.fetched(ev)
+		c.handleShardFetched(ev)
 	case Settled:
-		c.settled(ev)
+		c.handleFinalChanges(ev)
 	case Copy:
-		c.give(ev)
+		c.serveShardCopy(ev)
 	case CopyRest:
 		c.giveRest(ev)
 	case Changes:
-		c.changes(ev)
+		c.handleDeltaRequest(ev)
 	}
 	return c.out
 }
@@ -276,15 +276,15 @@ func (c *Core) assign(ev *Event) {
 	c.seq = max(c.seq, ev.Seq)
 	if ev.Generation == c.generation {
 		for p := len(c.ledger); p < len(ev.Epochs); p++ {
-			c.grow(p)
+			c.growLedger(p)
 			if p < len(ev.Cut) {
-				c.ledger[p] = mark{floor: ev.Cut[p], next: ev.Cut[p]}
+				c.ledger[p] = ledgerEntry{floor: ev.Cut[p], next: ev.Cut[p]}
 			}
 		}
 		for p, e := range ev.Epochs {
 			c.epochs[p] = max(c.epochs[p], e)
 		}
-		c.reroute(ev)
+		c.applyShardMap(ev)
 		return
 	}
 	// A new generation begins. All waiting requests belong to the old one and are refused.
@@ -297,10 +297,10 @@ func (c *Core) assign(ev *Event) {
 	if w := c.deltas.pending; w != nil {
 		c.refuse(w.ID, tidemill.ErrFenced, "the job was rewound to its last snapshot")
 	}
-	c.deltas = deltas{}
+	c.deltas = deltaState{}
 	c.generation, c.ready = ev.Generation, false
 	c.waiting, c.gathered, c.members, c.pendingSnapshot = c.waiting[:0], c.gathered[:0], c.members[:0], nil
-	c.ledger = make([]mark, len(ev.Epochs))
+	c.ledger = make([]ledgerEntry, len(ev.Epochs))
 	c.epochs = slices.Clone(ev.Epochs)
 	for _, s := range slices.Sorted(maps.Keys(c.in)) {
 		if in := c.in[s]; in.id != 0 {
@@ -328,23 +328,23 @@ func (c *Core) restored(ev *Event) {
 	c.round, c.examples = ev.Round, ev.Examples
 	c.basis.resetTo(ev.Number)
 	for p, next := range ev.Cut {
-		c.grow(p)
-		c.ledger[p] = mark{floor: next, next: next}
+		c.growLedger(p)
+		c.ledger[p] = ledgerEntry{floor: next, next: next}
 	}
 }
 
-func (c *Core) grow(p int) {
+func (c *Core) growLedger(p int) {
 	for len(c.ledger) <= p {
-		c.ledger = append(c.ledger, mark{})
+		c.ledger = append(c.ledger, ledgerEntry{})
 	}
 	for len(c.epochs) <= p {
 		c.epochs = append(c.epochs, 0)
 	}
 }
 
-// current reports whether the event has the current generation and shard map, and the state is restored. If not, it
+// isCurrent reports whether the event has the current generation and shard map, and the state is restored. If not, it
 // refuses the event.
-func (c *Core) current(ev *Event) bool {
+func (c *Core) isCurrent(ev *Event) bool {
 	if !c.checkRouting(ev) {
 		return false
 	}
@@ -374,13 +374,13 @@ func (c *Core) checkRouting(ev *Event) bool {
 	return false
 }
 
-// admit reports whether a pull or push has the current generation, shard map and partition epoch. If not, it refuses
+// admitRequest reports whether a pull or push has the current generation, shard map and partition epoch. If not, it refuses
 // the event.
-func (c *Core) admit(ev *Event) bool {
-	if !c.current(ev) {
+func (c *Core) admitRequest(ev *Event) bool {
+	if !c.isCurrent(ev) {
 		return false
 	}
-	if !c.has(ev) {
+	if !c.hasPartition(ev) {
 		return false
 	}
 	if ev.Epoch < c.epochs[ev.Partition] {
@@ -394,9 +394,9 @@ func (c *Core) admit(ev *Event) bool {
 	return true
 }
 
-// has reports whether the event's partition is in the newest assignment that this server has received. If not, it
+// hasPartition reports whether the event's partition is in the newest assignment that this server has received. If not, it
 // refuses the event.
-func (c *Core) has(ev *Event) bool {
+func (c *Core) hasPartition(ev *Event) bool {
 	if ev.Partition >= len(c.ledger) && ev.Epoch > c.seq {
 		c.refuse(ev.ID, tidemill.ErrNotReady, "partition %d was added in assignment %d, but this server has only received assignment %d", ev.Partition, ev.Epoch, c.seq)
 		return false
@@ -409,8 +409,8 @@ func (c *Core) has(ev *Event) bool {
 }
 
 func (c *Core) pull(ev *Event) {
-	w := waiter{ev.ID, ev.Round, ev.Partition, ev.After}
-	if c.due(w) {
+	w := waitingPull{ev.ID, ev.Round, ev.Partition, ev.After}
+	if c.canServePull(w) {
 		c.emit(Effect{Kind: Serve, ID: ev.ID})
 		return
 	}
@@ -423,22 +423,22 @@ func (c *Core) pull(ev *Event) {
 	c.waiting = append(c.waiting, w)
 }
 
-// due reports whether the current parameters satisfy a pull.
-func (c *Core) due(w waiter) bool {
+// canServePull reports whether the current parameters satisfy a pull.
+func (c *Core) canServePull(w waitingPull) bool {
 	if c.staleness == 0 {
 		return w.round == c.round+1
 	}
 	return c.ledger[w.partition].next >= w.after
 }
 
-// applied is called after pushes have been applied. It answers the snapshot request, the delta request and the pulls
+// afterPushesApplied is called after pushes have been applied. It answers the snapshot request, the delta request and the pulls
 // that were waiting for these pushes.
-func (c *Core) applied() {
+func (c *Core) afterPushesApplied() {
 	c.finishSnapshot()
 	c.finishDelta()
 	keep := c.waiting[:0]
 	for _, w := range c.waiting {
-		if c.due(w) {
+		if c.canServePull(w) {
 			c.emit(Effect{Kind: Serve, ID: w.id})
 		} else {
 			keep = append(keep, w)
@@ -449,7 +449,7 @@ func (c *Core) applied() {
 
 func (c *Core) push(ev *Event) {
 	m := &c.ledger[ev.Partition]
-	if applied, bad := m.holds(ev.Range); applied {
+	if applied, bad := m.isApplied(ev.Range); applied {
 		c.emit(Effect{Kind: Accept, ID: ev.ID})
 		return
 	} else if bad {
@@ -460,11 +460,11 @@ func (c *Core) push(ev *Event) {
 		c.refuse(ev.ID, tidemill.ErrNotReady, "range %v of partition %d leaves a gap after %d", ev.Range, ev.Partition, m.next)
 		return
 	}
-	e := entry{ev.Partition, ev.Range, ev.Examples, ev.Payload}
+	e := pendingPush{ev.Partition, ev.Range, ev.Examples, ev.Payload}
 	if c.staleness != 0 {
 		c.apply(e, ev.Floor, false)
 		c.emit(Effect{Kind: Accept, ID: ev.ID})
-		c.applied()
+		c.afterPushesApplied()
 		return
 	}
 	if ev.Round != c.round+1 {
@@ -477,7 +477,7 @@ func (c *Core) push(ev *Event) {
 		c.refuse(ev.ID, tidemill.ErrInvalid, "round %d has partitions %v, but this push lists %v", ev.Round, c.members, ev.Members)
 		return
 	}
-	at, found := slices.BinarySearchFunc(c.gathered, ev.Partition, func(e entry, p int) int { return e.partition - p })
+	at, found := slices.BinarySearchFunc(c.gathered, ev.Partition, func(e pendingPush, p int) int { return e.partition - p })
 	if found {
 		if c.gathered[at].rng != ev.Range {
 			c.refuse(ev.ID, tidemill.ErrInvalid, "round %d holds range %v of partition %d, not %v", ev.Round, c.gathered[at].rng, ev.Partition, ev.Range)
@@ -490,7 +490,7 @@ func (c *Core) push(ev *Event) {
 		c.refuse(ev.ID, tidemill.ErrInvalid, "partition %d takes no part in round %d", ev.Partition, ev.Round)
 		return
 	}
-	m.trim(ev.Floor)
+	m.raiseFloor(ev.Floor)
 	c.gathered = slices.Insert(c.gathered, at, e)
 	if len(c.gathered) == len(c.members) {
 		for i, e := range c.gathered {
@@ -502,13 +502,13 @@ func (c *Core) push(ev *Event) {
 	}
 	c.emit(Effect{Kind: Accept, ID: ev.ID})
 	if len(c.gathered) == 0 {
-		c.applied()
+		c.afterPushesApplied()
 	}
 }
 
-// holds reports whether the offset range r is already applied. The result bad is true if r overlaps applied offsets but
+// isApplied reports whether the offset range r is already applied. The result bad is true if r overlaps applied offsets but
 // does not equal an applied range.
-func (m *mark) holds(r tidemill.Range) (applied, bad bool) {
+func (m *ledgerEntry) isApplied(r tidemill.Range) (applied, bad bool) {
 	if r.First >= m.next {
 		return false, false
 	}
@@ -518,16 +518,16 @@ func (m *mark) holds(r tidemill.Range) (applied, bad bool) {
 	return false, true
 }
 
-func (m *mark) trim(floor int64) {
+func (m *ledgerEntry) raiseFloor(floor int64) {
 	m.floor = max(m.floor, min(floor, m.next))
 	for len(m.last) > 0 && m.last[0].Next <= m.floor {
 		m.last = slices.Delete(m.last, 0, 1)
 	}
 }
 
-func (c *Core) apply(e entry, floor int64, more bool) {
+func (c *Core) apply(e pendingPush, floor int64, more bool) {
 	m := &c.ledger[e.partition]
-	m.trim(floor)
+	m.raiseFloor(floor)
 	m.last = append(m.last, e.rng)
 	m.next = e.rng.Next
 	c.emit(Effect{Kind: Apply, Partition: e.partition, Range: e.rng, Before: c.examples, Payload: e.payload, More: more})
@@ -535,7 +535,7 @@ func (c *Core) apply(e entry, floor int64, more bool) {
 }
 
 func (c *Core) fence(ev *Event) {
-	if !c.current(ev) || !c.has(ev) {
+	if !c.isCurrent(ev) || !c.hasPartition(ev) {
 		return
 	}
 	if ev.Epoch < c.epochs[ev.Partition] {
@@ -543,7 +543,7 @@ func (c *Core) fence(ev *Event) {
 		return
 	}
 	c.epochs[ev.Partition] = ev.Epoch
-	h := wire.Held{Round: c.round, Applied: c.ledger[ev.Partition].next}
+	h := wire.PartitionProgress{Round: c.round, Applied: c.ledger[ev.Partition].next}
 	for _, e := range c.gathered {
 		if e.partition == ev.Partition {
 			h.Buffered = e.rng
@@ -553,7 +553,7 @@ func (c *Core) fence(ev *Event) {
 }
 
 func (c *Core) snapshot(ev *Event) {
-	if !c.current(ev) {
+	if !c.isCurrent(ev) {
 		return
 	}
 	if c.pendingSnapshot != nil && c.pendingSnapshot.ID != ev.ID {
@@ -570,7 +570,7 @@ func (c *Core) finishSnapshot() {
 	if ev == nil {
 		return
 	}
-	now, missed := c.reached(ev)
+	now, missed := c.hasReachedCut(ev)
 	if missed != nil {
 		c.pendingSnapshot = nil
 		c.emit(*missed)
@@ -579,14 +579,14 @@ func (c *Core) finishSnapshot() {
 		return
 	}
 	c.pendingSnapshot = nil
-	base, attempt := c.basis.settle(ev.Number, ev.Base)
+	base, attempt := c.basis.beginCapture(ev.Number, ev.Base)
 	c.emit(Effect{Kind: Capture, ID: ev.ID, Base: base, Attempt: attempt})
 	c.snapshotTaken()
 }
 
-// reached reports whether this server has applied the round and reached the cut that the request ev names. If training
+// hasReachedCut reports whether this server has applied the round and reached the cut that the request ev names. If training
 // has already passed that cut, it also returns an effect that refuses the request.
-func (c *Core) reached(ev *Event) (now bool, missed *Effect) {
+func (c *Core) hasReachedCut(ev *Event) (now bool, missed *Effect) {
 	if c.staleness == 0 && len(c.gathered) == 0 && c.round < ev.Round {
 		return false, nil
 	}

@@ -6,8 +6,8 @@ import "github.com/tidemill/tidemill"
 // versions. Training does not depend on deltas. A delta that cannot be produced is therefore skipped, and the next one
 // starts again from the last snapshot.
 
-// deltas is the state of the sequence of deltas that this server produces.
-type deltas struct {
+// deltaState is the state of the sequence of deltas that this server produces.
+type deltaState struct {
 	pending  *Event // delta request that waits for its round or cut; nil if none
 	last     int64  // number of the last delta; 0 if none since the last restore or shard move
 	tracking bool   // changes are being tracked for the next delta
@@ -18,9 +18,9 @@ type deltas struct {
 // above 1 because snapshots may be more frequent than deltas.
 const maxIdleSnapshots = 10
 
-// changes handles a delta request.
-func (c *Core) changes(ev *Event) {
-	if !c.current(ev) {
+// handleDeltaRequest handles a delta request.
+func (c *Core) handleDeltaRequest(ev *Event) {
+	if !c.isCurrent(ev) {
 		return
 	}
 	if w := c.deltas.pending; w != nil {
@@ -37,7 +37,7 @@ func (c *Core) finishDelta() {
 	if ev == nil {
 		return
 	}
-	now, missed := c.reached(ev)
+	now, missed := c.hasReachedCut(ev)
 	if missed != nil {
 		c.deltas.pending = nil
 		c.emit(*missed)

@@ -7,5 +7,5 @@
 //
 //	core.go      generations, epochs, the ledger of ranges, rounds, snapshots
 //	handover.go  moving a shard from one server to another
-//	base.go      the snapshot on which the next incremental one may be based
+//	snapshot_base.go      the snapshot on which the next incremental one may be based
 package core

@@ -13,15 +13,15 @@ import (
 // server at the same cut, and the new owner fetches the changes and the ledger. Finally a new assignment names the new
 // owner. Only then does the new owner serve the shard and the old owner drop it.
 
-// incoming is a shard that is being copied to this server.
-type incoming struct {
+// incomingShard is a shard that is being copied to this server.
+type incomingShard struct {
 	id     uint64       // ID of the request in progress; 0 if none
 	copy   uint64       // number of the owner's newest reply; 0 if the shard is not copied yet
 	ledger *wire.Ledger // the owner's ledger; nil until the copy is complete
 }
 
-// adopt begins to copy a shard from its owner.
-func (c *Core) adopt(ev *Event) {
+// startShardCopy begins to copy a shard from its owner.
+func (c *Core) startShardCopy(ev *Event) {
 	if !c.canAdopt(ev) {
 		return
 	}
@@ -32,12 +32,12 @@ func (c *Core) adopt(ev *Event) {
 	if was := c.in[ev.Shard]; was != nil && was.id != 0 {
 		c.refuse(was.id, tidemill.ErrConflict, "the request was superseded by a later one")
 	}
-	c.in[ev.Shard] = &incoming{id: ev.ID}
+	c.in[ev.Shard] = &incomingShard{id: ev.ID}
 	c.emit(Effect{Kind: Fetch, ID: ev.ID, Shard: ev.Shard})
 }
 
-// fetched handles the result of a Fetch effect and answers the Adopt request.
-func (c *Core) fetched(ev *Event) {
+// handleShardFetched handles the result of a Fetch effect and answers the Adopt request.
+func (c *Core) handleShardFetched(ev *Event) {
 	in := c.in[ev.Shard]
 	if in == nil || in.id != ev.ID {
 		return // a later request has superseded this one
@@ -53,9 +53,9 @@ func (c *Core) fetched(ev *Event) {
 	c.emit(Effect{Kind: Accept, ID: ev.ID})
 }
 
-// settle fetches the changes that the owner has applied to a shard since it was copied. Every server must be at the
+// fetchFinalChanges fetches the changes that the owner has applied to a shard since it was copied. Every server must be at the
 // event's cut.
-func (c *Core) settle(ev *Event) {
+func (c *Core) fetchFinalChanges(ev *Event) {
 	if !c.canAdopt(ev) {
 		return
 	}
@@ -67,7 +67,7 @@ func (c *Core) settle(ev *Event) {
 	case in.ledger != nil && ledgerIsAt(in.ledger, ev):
 		c.emit(Effect{Kind: Accept, ID: ev.ID}) // repeated request
 		return
-	case c.ready && !c.isAt(ev):
+	case c.ready && !c.isExactlyAtCut(ev):
 		c.refuse(ev.ID, tidemill.ErrConflict, "this server is at round %d and cut %v, but the request is for round %d and cut %v", c.round, c.Cut(), ev.Round, ev.Cut)
 		return
 	}
@@ -79,8 +79,8 @@ func (c *Core) settle(ev *Event) {
 	c.emit(Effect{Kind: FetchRest, ID: ev.ID, Shard: ev.Shard, Copy: in.copy, Round: ev.Round, Cut: ev.Cut})
 }
 
-// settled handles the result of a FetchRest effect and answers the Settle request.
-func (c *Core) settled(ev *Event) {
+// handleFinalChanges handles the result of a FetchRest effect and answers the Settle request.
+func (c *Core) handleFinalChanges(ev *Event) {
 	in := c.in[ev.Shard]
 	if in == nil || in.id != ev.ID {
 		return
@@ -97,13 +97,13 @@ func (c *Core) settled(ev *Event) {
 	c.emit(Effect{Kind: Accept, ID: ev.ID})
 }
 
-// give answers a server that copies a shard. It sends the entire shard if ev.Copy is 0, and otherwise the changes since
+// serveShardCopy answers a server that copies a shard. It sends the entire shard if ev.Copy is 0, and otherwise the changes since
 // the previous reply.
-func (c *Core) give(ev *Event) {
-	if !c.current(ev) || !c.owns(ev) {
+func (c *Core) serveShardCopy(ev *Event) {
+	if !c.isCurrent(ev) || !c.owns(ev) {
 		return
 	}
-	if ev.Copy != 0 && !c.follows(ev) {
+	if ev.Copy != 0 && !c.continuesLastCopy(ev) {
 		return
 	}
 	c.copies++
@@ -113,13 +113,13 @@ func (c *Core) give(ev *Event) {
 
 // giveRest answers a server that needs only the final changes and the ledger to take over a shard.
 func (c *Core) giveRest(ev *Event) {
-	if !c.current(ev) || !c.owns(ev) {
+	if !c.isCurrent(ev) || !c.owns(ev) {
 		return
 	}
-	if !c.follows(ev) {
+	if !c.continuesLastCopy(ev) {
 		return
 	}
-	if !c.isAt(ev) {
+	if !c.isExactlyAtCut(ev) {
 		c.refuse(ev.ID, tidemill.ErrConflict, "this server is at round %d and cut %v, but the request is for round %d and cut %v", c.round, c.Cut(), ev.Round, ev.Cut)
 		return
 	}
@@ -127,15 +127,15 @@ func (c *Core) giveRest(ev *Event) {
 	c.outgoing[ev.Shard] = c.copies
 	l := &wire.Ledger{Round: c.round, Examples: c.examples, Epochs: slices.Clone(c.epochs), Committed: c.basis.committed, Tried: c.basis.tried}
 	for _, m := range c.ledger {
-		l.Marks = append(l.Marks, wire.Mark{Floor: m.floor, Next: m.next, Applied: slices.Clone(m.last)})
+		l.Marks = append(l.Marks, wire.LedgerEntry{Floor: m.floor, Next: m.next, Applied: slices.Clone(m.last)})
 	}
 	c.emit(Effect{Kind: GiveRest, ID: ev.ID, Shard: ev.Shard, Copy: c.copies, Ledger: l})
 }
 
-// follows reports whether a request for a shard's changes continues from this server's newest reply for that shard. If
+// continuesLastCopy reports whether a request for a shard's changes continues from this server's newest reply for that shard. If
 // not, it refuses the request. Each reply has its own number, and the changes that it carried are no longer tracked. A
 // server that missed a reply, because the request was duplicated or the reply was lost, must therefore start again.
-func (c *Core) follows(ev *Event) bool {
+func (c *Core) continuesLastCopy(ev *Event) bool {
 	if ev.Copy != 0 && c.outgoing[ev.Shard] == ev.Copy {
 		return true
 	}
@@ -170,8 +170,8 @@ func (c *Core) canAdopt(ev *Event) bool {
 	return true
 }
 
-// isAt reports whether this server is exactly after the event's round and at its cut, with no push buffered.
-func (c *Core) isAt(ev *Event) bool {
+// isExactlyAtCut reports whether this server is exactly after the event's round and at its cut, with no push buffered.
+func (c *Core) isExactlyAtCut(ev *Event) bool {
 	return len(c.gathered) == 0 && c.round == ev.Round && slices.Equal(c.Cut(), ev.Cut)
 }
 
@@ -188,9 +188,9 @@ func ledgerIsAt(l *wire.Ledger, ev *Event) bool {
 	return true
 }
 
-// reroute applies the shard map of an assignment of the same generation. It installs newly assigned shards and drops
+// applyShardMap applies the shard map of an assignment of the same generation. It installs newly assigned shards and drops
 // the shards that have moved away.
-func (c *Core) reroute(ev *Event) {
+func (c *Core) applyShardMap(ev *Event) {
 	if ev.Routes <= c.routes {
 		return
 	}
@@ -210,7 +210,7 @@ func (c *Core) reroute(ev *Event) {
 			c.emit(Effect{Kind: Drop, Shard: s})
 		case mine && !have:
 			in := c.in[s]
-			if restoring || in == nil || in.ledger == nil || c.ready && !c.equals(in.ledger) {
+			if restoring || in == nil || in.ledger == nil || c.ready && !c.matchesLedger(in.ledger) {
 				// The shard was never handed over, or training has continued since the handover. Only a rewind can
 				// repair this, so all further requests are refused.
 				c.broken = true
@@ -220,7 +220,7 @@ func (c *Core) reroute(ev *Event) {
 				c.takeOver(in.ledger)
 			}
 			delete(c.in, s)
-			c.emit(Effect{Kind: Install, Shard: s, Whole: !c.basis.same(in.ledger)})
+			c.emit(Effect{Kind: Install, Shard: s, Whole: !c.basis.matchesLedger(in.ledger)})
 		}
 	}
 	c.shards = slices.Clone(ev.Shards)
@@ -237,10 +237,10 @@ func (c *Core) reroute(ev *Event) {
 	}
 }
 
-// equals reports whether this server is at the same round, example count and cut as l, with no push buffered.
-func (c *Core) equals(l *wire.Ledger) bool {
+// matchesLedger reports whether this server is at the same round, example count and cut as l, with no push buffered.
+func (c *Core) matchesLedger(l *wire.Ledger) bool {
 	return len(c.gathered) == 0 && c.round == l.Round && c.examples == l.Examples &&
-		slices.EqualFunc(c.ledger, l.Marks, func(a mark, b wire.Mark) bool { return a.next == b.Next })
+		slices.EqualFunc(c.ledger, l.Marks, func(a ledgerEntry, b wire.LedgerEntry) bool { return a.next == b.Next })
 }
 
 // takeOver adopts the ledger that arrived with this server's first shard.
@@ -249,11 +249,11 @@ func (c *Core) takeOver(l *wire.Ledger) {
 	c.basis.committed, c.basis.tried = l.Committed, l.Tried
 	c.ledger = c.ledger[:0]
 	for p, m := range l.Marks {
-		c.ledger = append(c.ledger, mark{floor: m.Floor, next: m.Next, last: slices.Clone(m.Applied)})
-		c.grow(p)
+		c.ledger = append(c.ledger, ledgerEntry{floor: m.Floor, next: m.Next, last: slices.Clone(m.Applied)})
+		c.growLedger(p)
 	}
 	for p, e := range l.Epochs {
-		c.grow(p)
+		c.growLedger(p)
 		c.epochs[p] = max(c.epochs[p], e)
 	}
 }

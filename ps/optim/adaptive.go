@@ -22,9 +22,9 @@ type Adagrad struct {
 	Memory  float32 // number of a row's recent updates that count, ≥ 2; 0 means all updates
 }
 
-var adagrad = kind{name: tidemill.Adagrad, keys: []string{"lr", "initial", "epsilon", "memory", "l2"}, scales: true, rule: func(p *params) Rule {
+var adagrad = kind{name: tidemill.Adagrad, keys: []string{"lr", "initial", "epsilon", "memory", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
 	return Adagrad{
-		LR: p.rate(DefaultAdagradRate), Initial: p.within("initial", p.c.Initial, DefaultInitial, 1e-20, 1e20),
+		LR: p.rate(DefaultAdagradRate), Initial: p.valueInRange("initial", p.c.Initial, DefaultInitial, 1e-20, 1e20),
 		Epsilon: p.epsilon(DefaultAdagradEpsilon), L2: p.penalty("l2", p.c.L2), Memory: p.memory(),
 	}
 }}
@@ -41,8 +41,8 @@ func (r Adagrad) Init(state, w []float32) {
 	}
 }
 
-// fading returns the RMSProp rule that is equivalent to r when Memory is set.
-func (r Adagrad) fading() RMSProp {
+// asRMSProp returns the RMSProp rule that is equivalent to r when Memory is set.
+func (r Adagrad) asRMSProp() RMSProp {
 	root := sqrt(r.Memory)
 	return RMSProp{LR: r.LR / root, Rho: 1 - 1/r.Memory, Epsilon: r.Epsilon / root, L2: r.L2}
 }
@@ -51,19 +51,19 @@ func (r Adagrad) Apply(w, state, g []float32, scale float32) {
 	r.apply(kernel.Best(), w, state, g, scale)
 }
 
-func (r Adagrad) update(scale float32) (kernel.Update, kernel.Hyper) {
+func (r Adagrad) update(scale float32) (kernel.Update, kernel.Hyperparams) {
 	if r.Memory > 0 {
-		return r.fading().update(scale)
+		return r.asRMSProp().update(scale)
 	}
-	return kernel.AdagradUpdate, kernel.Hyper{clip(r.LR * scale), r.L2, r.Epsilon}
+	return kernel.AdagradUpdate, kernel.Hyperparams{clip(r.LR * scale), r.L2, r.Epsilon}
 }
 
 func (r Adagrad) apply(level kernel.Level, w, state, g []float32, scale float32) {
 	if r.Memory > 0 {
-		r.fading().apply(level, w, state, g, scale)
+		r.asRMSProp().apply(level, w, state, g, scale)
 		return
 	}
-	check(r, w, state, g)
+	checkLengths(r, w, state, g)
 	u, h := r.update(scale)
 	eta := h[0]
 	for i := level.Update(u, w, state, nil, g, &h); i < len(w); i++ {
@@ -87,7 +87,7 @@ type RMSProp struct {
 	L2      float32 // L2 penalty, ≥ 0; 0 by default
 }
 
-var rmsprop = kind{name: tidemill.RMSProp, keys: []string{"lr", "rho", "epsilon", "l2"}, scales: true, rule: func(p *params) Rule {
+var rmsprop = kind{name: tidemill.RMSProp, keys: []string{"lr", "rho", "epsilon", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
 	return RMSProp{LR: p.rate(DefaultRMSPropRate), Rho: p.fraction("rho", p.c.Rho, DefaultRho), Epsilon: p.epsilon(DefaultEpsilon), L2: p.penalty("l2", p.c.L2)}
 }}
 
@@ -98,18 +98,18 @@ func (r RMSProp) Apply(w, state, g []float32, scale float32) {
 	r.apply(kernel.Best(), w, state, g, scale)
 }
 
-func (r RMSProp) update(scale float32) (kernel.Update, kernel.Hyper) {
-	return kernel.RMSPropUpdate, kernel.Hyper{clip(r.LR * scale), r.L2, r.Epsilon, r.Rho, 1 - r.Rho}
+func (r RMSProp) update(scale float32) (kernel.Update, kernel.Hyperparams) {
+	return kernel.RMSPropUpdate, kernel.Hyperparams{clip(r.LR * scale), r.L2, r.Epsilon, r.Rho, 1 - r.Rho}
 }
 
 func (r RMSProp) apply(level kernel.Level, w, state, g []float32, scale float32) {
-	check(r, w, state, g)
+	checkLengths(r, w, state, g)
 	u, h := r.update(scale)
 	eta, rest := h[0], h[4]
 	for i := level.Update(u, w, state, nil, g, &h); i < len(w); i++ {
 		x := w[i]
 		d := clip(g[i] + float32(r.L2*x))
-		n := moment(float32(r.Rho*state[i]) + float32(rest*clip(float32(d*d))))
+		n := clipAndFlushDenormal(float32(r.Rho*state[i]) + float32(rest*clip(float32(d*d))))
 		state[i] = n
 		q := clip(d / (sqrt(n) + r.Epsilon))
 		w[i] = clip(x - float32(eta*q))
@@ -131,7 +131,7 @@ type Adam struct {
 	L2      float32 // L2 penalty, ≥ 0; 0 by default
 }
 
-var adam = kind{name: tidemill.Adam, keys: []string{"lr", "beta1", "beta2", "epsilon", "l2"}, scales: true, rule: func(p *params) Rule {
+var adam = kind{name: tidemill.Adam, keys: []string{"lr", "beta1", "beta2", "epsilon", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
 	return Adam{
 		LR: p.rate(DefaultAdamRate), Beta1: p.fraction("beta1", p.c.Beta1, DefaultBeta1), Beta2: p.fraction("beta2", p.c.Beta2, DefaultBeta2),
 		Epsilon: p.epsilon(DefaultEpsilon), L2: p.penalty("l2", p.c.L2),
@@ -146,7 +146,7 @@ func (r Adam) Init(state, w []float32) { clear(state) }
 func (r Adam) Apply(w, state, g []float32, scale float32) { r.apply(kernel.Best(), w, state, g, scale) }
 
 func (r Adam) apply(level kernel.Level, w, state, g []float32, scale float32) {
-	check(r, w, state, g)
+	checkLengths(r, w, state, g)
 	dim := len(w)
 	t := min(state[2*dim]+1, adamMaxCount)
 	state[2*dim] = t
@@ -157,11 +157,11 @@ func (r Adam) apply(level kernel.Level, w, state, g []float32, scale float32) {
 	c2 := float32(1 / oneMinusPower(float64(r.Beta2), uint32(t)))
 	eta := clip(r.LR * scale)
 	rest1, rest2 := 1-r.Beta1, 1-r.Beta2
-	for i := level.Update(kernel.AdamUpdate, w, m, v, g, &kernel.Hyper{eta, r.L2, r.Epsilon, r.Beta1, rest1, r.Beta2, rest2, c1, c2}); i < len(w); i++ {
+	for i := level.Update(kernel.AdamUpdate, w, m, v, g, &kernel.Hyperparams{eta, r.L2, r.Epsilon, r.Beta1, rest1, r.Beta2, rest2, c1, c2}); i < len(w); i++ {
 		x := w[i]
 		d := clip(g[i] + float32(r.L2*x))
-		mi := moment(float32(r.Beta1*m[i]) + float32(rest1*d))
-		vi := moment(float32(r.Beta2*v[i]) + float32(rest2*clip(float32(d*d))))
+		mi := clipAndFlushDenormal(float32(r.Beta1*m[i]) + float32(rest1*d))
+		vi := clipAndFlushDenormal(float32(r.Beta2*v[i]) + float32(rest2*clip(float32(d*d))))
 		m[i], v[i] = mi, vi
 		q := clip(clip(mi*c1) / (sqrt(clip(vi*c2)) + r.Epsilon))
 		w[i] = clip(x - float32(eta*q))

@@ -22,7 +22,7 @@ type FTRL struct {
 	L2    float32 // L2 penalty, ≥ 0; 0 by default
 }
 
-var ftrl = kind{name: tidemill.FTRL, keys: []string{"alpha", "lr", "beta", "l1", "l2"}, scales: true, rule: func(p *params) Rule {
+var ftrl = kind{name: tidemill.FTRL, keys: []string{"alpha", "lr", "beta", "l1", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
 	alpha := p.c.Alpha
 	if alpha == 0 {
 		alpha = p.c.LR
@@ -30,7 +30,7 @@ var ftrl = kind{name: tidemill.FTRL, keys: []string{"alpha", "lr", "beta", "l1",
 		p.refuse("lr", "alpha and lr are the same thing; give one of them")
 	}
 	return FTRL{
-		Alpha: p.within("alpha", alpha, DefaultAlpha, 1e-12, 1e6), Beta: p.within("beta", p.c.Beta, DefaultBeta, 1e-12, 1e6),
+		Alpha: p.valueInRange("alpha", alpha, DefaultAlpha, 1e-12, 1e6), Beta: p.valueInRange("beta", p.c.Beta, DefaultBeta, 1e-12, 1e6),
 		L1: p.penalty("l1", p.c.L1), L2: p.penalty("l2", p.c.L2),
 	}
 }}
@@ -57,12 +57,12 @@ func (r FTRL) Init(state, w []float32) {
 
 func (r FTRL) Apply(w, state, g []float32, scale float32) { r.apply(kernel.Best(), w, state, g, scale) }
 
-func (r FTRL) update(scale float32) (kernel.Update, kernel.Hyper) {
-	return kernel.FTRLUpdate, kernel.Hyper{scale, r.Alpha, r.Beta, r.L1, r.L2, -r.L1}
+func (r FTRL) update(scale float32) (kernel.Update, kernel.Hyperparams) {
+	return kernel.FTRLUpdate, kernel.Hyperparams{scale, r.Alpha, r.Beta, r.L1, r.L2, -r.L1}
 }
 
 func (r FTRL) apply(level kernel.Level, w, state, g []float32, scale float32) {
-	check(r, w, state, g)
+	checkLengths(r, w, state, g)
 	z, n := state[:len(w)], state[len(w):]
 	u, h := r.update(scale)
 	for i := level.Update(u, w, z, n, g, &h); i < len(w); i++ {

@@ -13,7 +13,7 @@ func (Latest) Init(state, _ []float32) { state[0] = 0 }
 
 // Apply implements Rule.
 func (r Latest) Apply(w, state, g []float32, _ float32) {
-	check(r, w, state, g)
+	checkLengths(r, w, state, g)
 	copy(w, g)
 	state[0] = 0
 }

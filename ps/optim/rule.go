@@ -23,7 +23,7 @@ type Rule interface {
 
 // uniformRule is a rule whose hyper-parameters are the same for all rows, so that one kernel call can update many rows.
 type uniformRule interface {
-	update(scale float32) (kernel.Update, kernel.Hyper)
+	update(scale float32) (kernel.Update, kernel.Hyperparams)
 }
 
 // ApplyRows calls r.Apply on each row in order. rows[i] points to dim weights followed by their state, and grads[i]
@@ -44,8 +44,8 @@ func applyRows(level kernel.Level, r Rule, rows, grads []*float32, dim int, scal
 	}
 	end := dim + r.StateLen(dim)
 	for i := range rows {
-		row := kernel.From(rows[i], end)
-		r.Apply(row[:dim], row[dim:], kernel.From(grads[i], dim), scale)
+		row := kernel.SliceAt(rows[i], end)
+		r.Apply(row[:dim], row[dim:], kernel.SliceAt(grads[i], dim), scale)
 	}
 }
 
@@ -79,7 +79,7 @@ type kind struct {
 	// the sum of a batch's gradients, not their mean.
 	scales bool
 	// rule builds the Rule, with defaults filled in. It records the first invalid value in p.
-	rule func(p *params) Rule
+	rule func(p *paramValidator) Rule
 }
 
 // kinds returns all optimizers. Each is defined next to its Rule type.
@@ -158,30 +158,30 @@ func New(c tidemill.OptimizerChoice) (Rule, error) {
 	if err := CheckSchedule(c.Schedule); err != nil {
 		return nil, err
 	}
-	p := params{kind: c.Kind, c: c}
+	p := paramValidator{kind: c.Kind, c: c}
 	r := k.rule(&p)
-	p.only(k.keys)
+	p.allowOnly(k.keys)
 	if p.err != nil {
 		return nil, p.err
 	}
 	return r, nil
 }
 
-// params is a validator for an optimizer's hyper-parameters. It keeps the first error that it finds.
-type params struct {
+// paramValidator is a validator for an optimizer's hyper-parameters. It keeps the first error that it finds.
+type paramValidator struct {
 	kind string
 	c    tidemill.OptimizerChoice
 	err  error
 }
 
-func (p *params) refuse(name, remedy string) {
+func (p *paramValidator) refuse(name, remedy string) {
 	if p.err == nil {
 		p.err = tidemill.Invalid("optimizer %s: %s is %v", remedy, p.kind, name, p.value(name))
 	}
 }
 
 // value returns a hyper-parameter by its name in a spec.
-func (p *params) value(name string) float64 {
+func (p *paramValidator) value(name string) float64 {
 	for _, f := range Parameters(&p.c) {
 		if f.Key == name {
 			return f.Value
@@ -190,8 +190,8 @@ func (p *params) value(name string) float64 {
 	return math.NaN()
 }
 
-// only restricts a spec to the named hyper-parameters: it records an error if the spec sets any other.
-func (p *params) only(names []string) {
+// allowOnly restricts a spec to the named hyper-parameters: it records an error if the spec sets any other.
+func (p *paramValidator) allowOnly(names []string) {
 	for _, f := range Parameters(&p.c) {
 		if f.Value != 0 && !slices.Contains(names, f.Key) {
 			p.refuse(f.Key, fmt.Sprintf("%s has no %s; it has %v", p.kind, f.Key, names))
@@ -199,8 +199,8 @@ func (p *params) only(names []string) {
 	}
 }
 
-// within returns v, or def if v is 0. It records an error if the result is outside [lo, hi].
-func (p *params) within(name string, v, def, lo, hi float64) float32 {
+// valueInRange returns v, or def if v is 0. It records an error if the result is outside [lo, hi].
+func (p *paramValidator) valueInRange(name string, v, def, lo, hi float64) float32 {
 	if v == 0 {
 		v = def
 	}
@@ -210,14 +210,16 @@ func (p *params) within(name string, v, def, lo, hi float64) float32 {
 	return float32(v)
 }
 
-func (p *params) rate(def float64) float32 { return p.within("lr", p.c.LR, def, 1e-12, 1e6) }
+func (p *paramValidator) rate(def float64) float32 {
+	return p.valueInRange("lr", p.c.LR, def, 1e-12, 1e6)
+}
 
-func (p *params) epsilon(def float64) float32 {
-	return p.within("epsilon", p.c.Epsilon, def, 1e-20, 1)
+func (p *paramValidator) epsilon(def float64) float32 {
+	return p.valueInRange("epsilon", p.c.Epsilon, def, 1e-20, 1)
 }
 
 // fraction returns v, or def if v is 0. It records an error unless the result, as a float32, is in (0, 1).
-func (p *params) fraction(name string, v, def float64) float32 {
+func (p *paramValidator) fraction(name string, v, def float64) float32 {
 	if v == 0 {
 		v = def
 	}
@@ -228,14 +230,14 @@ func (p *params) fraction(name string, v, def float64) float32 {
 }
 
 // memory returns the hyper-parameter "memory": the number of recent updates that count, or 0 if all do.
-func (p *params) memory() float32 {
+func (p *paramValidator) memory() float32 {
 	if p.c.Memory == 0 {
 		return 0
 	}
-	return p.within("memory", p.c.Memory, 0, 2, 1e6)
+	return p.valueInRange("memory", p.c.Memory, 0, 2, 1e6)
 }
 
-func (p *params) penalty(name string, v float64) float32 {
+func (p *paramValidator) penalty(name string, v float64) float32 {
 	if !(v >= 0 && v <= 1e6) {
 		p.refuse(name, "give 0 to 1e+06; the default is 0")
 	}
@@ -253,9 +255,9 @@ func clip(x float32) float32 {
 	return x
 }
 
-// moment returns clip(x), or 0 if x is denormal. A decaying moment would otherwise stay at a denormal value forever,
+// clipAndFlushDenormal returns clip(x), or 0 if x is denormal. A decaying moment would otherwise stay at a denormal value forever,
 // and arithmetic on denormals is slow.
-func moment(x float32) float32 {
+func clipAndFlushDenormal(x float32) float32 {
 	if x < 0x1p-126 && x > -0x1p-126 {
 		return 0
 	}
@@ -264,8 +266,8 @@ func moment(x float32) float32 {
 
 func sqrt(x float32) float32 { return float32(math.Sqrt(float64(x))) }
 
-// check panics if the lengths of a row's weights, state and gradient do not match, which is a programming error.
-func check(r Rule, w, state, g []float32) {
+// checkLengths panics if the lengths of a row's weights, state and gradient do not match, which is a programming error.
+func checkLengths(r Rule, w, state, g []float32) {
 	if len(state) != r.StateLen(len(w)) || len(g) != len(w) {
 		panic("optim: weights, state and gradient do not have the lengths of one row")
 	}

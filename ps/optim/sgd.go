@@ -16,7 +16,7 @@ type SGD struct {
 	L2 float32 // L2 penalty, ≥ 0; 0 by default
 }
 
-var sgd = kind{name: tidemill.SGD, keys: []string{"lr", "l2"}, rule: func(p *params) Rule {
+var sgd = kind{name: tidemill.SGD, keys: []string{"lr", "l2"}, rule: func(p *paramValidator) Rule {
 	return SGD{LR: p.rate(DefaultSGDRate), L2: p.penalty("l2", p.c.L2)}
 }}
 
@@ -25,12 +25,12 @@ func (r SGD) Init(state, w []float32) {}
 
 func (r SGD) Apply(w, state, g []float32, scale float32) { r.apply(kernel.Best(), w, state, g, scale) }
 
-func (r SGD) update(scale float32) (kernel.Update, kernel.Hyper) {
-	return kernel.SGDUpdate, kernel.Hyper{clip(r.LR * scale), r.L2}
+func (r SGD) update(scale float32) (kernel.Update, kernel.Hyperparams) {
+	return kernel.SGDUpdate, kernel.Hyperparams{clip(r.LR * scale), r.L2}
 }
 
 func (r SGD) apply(level kernel.Level, w, state, g []float32, scale float32) {
-	check(r, w, state, g)
+	checkLengths(r, w, state, g)
 	u, h := r.update(scale)
 	eta := h[0]
 	for i := level.Update(u, w, nil, nil, g, &h); i < len(w); i++ {
@@ -50,7 +50,7 @@ type Momentum struct {
 	L2       float32 // L2 penalty, ≥ 0; 0 by default
 }
 
-var momentum = kind{name: tidemill.Momentum, keys: []string{"lr", "momentum", "l2"}, rule: func(p *params) Rule {
+var momentum = kind{name: tidemill.Momentum, keys: []string{"lr", "momentum", "l2"}, rule: func(p *paramValidator) Rule {
 	return Momentum{LR: p.rate(DefaultMomentumRate), Momentum: p.fraction("momentum", p.c.Momentum, DefaultMomentum), L2: p.penalty("l2", p.c.L2)}
 }}
 
@@ -61,18 +61,18 @@ func (r Momentum) Apply(w, state, g []float32, scale float32) {
 	r.apply(kernel.Best(), w, state, g, scale)
 }
 
-func (r Momentum) update(scale float32) (kernel.Update, kernel.Hyper) {
-	return kernel.MomentumUpdate, kernel.Hyper{clip(r.LR * scale), r.L2, r.Momentum}
+func (r Momentum) update(scale float32) (kernel.Update, kernel.Hyperparams) {
+	return kernel.MomentumUpdate, kernel.Hyperparams{clip(r.LR * scale), r.L2, r.Momentum}
 }
 
 func (r Momentum) apply(level kernel.Level, w, state, g []float32, scale float32) {
-	check(r, w, state, g)
+	checkLengths(r, w, state, g)
 	u, h := r.update(scale)
 	eta := h[0]
 	for i := level.Update(u, w, state, nil, g, &h); i < len(w); i++ {
 		x := w[i]
 		d := clip(g[i] + float32(r.L2*x))
-		v := moment(float32(r.Momentum*state[i]) + d)
+		v := clipAndFlushDenormal(float32(r.Momentum*state[i]) + d)
 		state[i] = v
 		w[i] = clip(x - float32(eta*v))
 	}

@@ -94,7 +94,7 @@ func (m *Model) Columns() []string {
 // Predict returns the outputs for each row: one probability, one number, or a probability for each class. A value of the wrong type, or
 // a required column that no row has, is tidemill.ErrInvalid. The rows of a model with windows must contain the aggregates; see Replay.
 func (m *Model) Predict(ctx context.Context, rows ...Row) ([][]float64, error) {
-	columns, err := m.columns(rows)
+	columns, err := m.rowsToColumns(rows)
 	if err != nil {
 		return nil, err
 	}
@@ -114,8 +114,8 @@ func (m *Model) Quantiles(ctx context.Context, levels []float64, rows ...Row) ([
 	return m.replay(ctx, rows, names)
 }
 
-// columns converts rows to one slice of values per column, keyed by the model's spelling of the column's name.
-func (m *Model) columns(rows []Row) (map[string][]any, error) {
+// rowsToColumns converts rows to one slice of values per column, keyed by the model's spelling of the column's name.
+func (m *Model) rowsToColumns(rows []Row) (map[string][]any, error) {
 	columns := map[string][]any{}
 	for i, row := range rows {
 		for given, value := range row {
@@ -154,7 +154,7 @@ func (m *Model) predict(ctx context.Context, columns map[string][]any, rows int,
 	}
 	out := make([][]float64, 0, rows)
 	for from := 0; from < rows; from += m.about.MaxRows {
-		a, err := m.call(ctx, columns, from, min(rows, from+m.about.MaxRows), quantiles)
+		a, err := m.predictRange(ctx, columns, from, min(rows, from+m.about.MaxRows), quantiles)
 		if err != nil && from > 0 {
 			return nil, fmt.Errorf("counting from row %d: %w", from, err)
 		} else if err != nil {
@@ -195,8 +195,8 @@ func appendQuantiles(out [][]float64, a *serving.Answer) ([][]float64, error) {
 	return append(out, rows...), nil
 }
 
-// call predicts the rows [from, to), with the given named outputs.
-func (m *Model) call(ctx context.Context, columns map[string][]any, from, to int, named []string) (*serving.Answer, error) {
+// predictRange predicts the rows [from, to), with the given named outputs.
+func (m *Model) predictRange(ctx context.Context, columns map[string][]any, from, to int, named []string) (*serving.Answer, error) {
 	c := serving.Call{Protocol: "go", Model: m.about.Model, Made: named}
 	for _, f := range m.about.Takes() {
 		values, ok := columns[f.Name]

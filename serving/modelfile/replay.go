@@ -24,14 +24,14 @@ func (m *Model) Replay(ctx context.Context, rows ...Row) ([][]float64, error) {
 
 // replay implements Replay and Quantiles.
 func (m *Model) replay(ctx context.Context, rows []Row, quantiles []string) ([][]float64, error) {
-	columns, err := m.columns(rows)
+	columns, err := m.rowsToColumns(rows)
 	if err != nil {
 		return nil, err
 	}
 	if len(rows) == 0 || !m.spec.Remembers() {
 		return m.predict(ctx, columns, len(rows), quantiles)
 	}
-	batch, err := m.batch(columns, len(rows))
+	batch, err := m.buildTopicBatch(columns, len(rows))
 	if err != nil {
 		return nil, err
 	}
@@ -53,9 +53,9 @@ func (m *Model) replay(ctx context.Context, rows []Row, quantiles []string) ([][
 	return m.predict(ctx, columns, len(rows), quantiles)
 }
 
-// batch returns the given columns that the topic has, with the topic's types. It reads the values as a topic reads
+// buildTopicBatch returns the given columns that the topic has, with the topic's types. It reads the values as a topic reads
 // JSON records. The caller releases the result.
-func (m *Model) batch(columns map[string][]any, rows int) (arrow.RecordBatch, error) {
+func (m *Model) buildTopicBatch(columns map[string][]any, rows int) (arrow.RecordBatch, error) {
 	fields := slices.DeleteFunc(m.schema.Fields(), func(f arrow.Field) bool { return columns[f.Name] == nil })
 	for i := range fields {
 		fields[i].Nullable = true
@@ -66,7 +66,7 @@ func (m *Model) batch(columns map[string][]any, rows int) (arrow.RecordBatch, er
 	}
 	defer records.Release()
 	for i, f := range fields {
-		records.SetZone(i, feature.TimesOf(m.spec, f))
+		records.SetZone(i, feature.TimeConversion(m.spec, f))
 	}
 	for i := range rows {
 		row := map[string]any{}

@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// answer is the result of a request: predictions, or class labels if the request asked for classification.
-type answer struct {
+// inferResult is the result of a request: predictions, or class labels if the request asked for classification.
+type inferResult struct {
 	*serving.Answer
 	outputs []string // names of the requested outputs; empty means all that the model gives
 	labels  []string // class labels, [rows × width]; nil unless classification was requested
@@ -21,7 +21,7 @@ type answer struct {
 }
 
 // names returns the names of the answer's outputs, in order.
-func (r *answer) names() []string {
+func (r *inferResult) names() []string {
 	if r.outputs != nil {
 		return r.outputs
 	}
@@ -32,8 +32,8 @@ func (r *answer) names() []string {
 	return all
 }
 
-// made returns the extra output with the given name, or nil if the name refers to the prediction.
-func (r *answer) made(output string) *serving.Made {
+// extraOutput returns the extra output with the given name, or nil if the name refers to the prediction.
+func (r *inferResult) extraOutput(output string) *serving.Made {
 	for i := range r.Made {
 		if r.Made[i].Name == output {
 			return &r.Made[i]
@@ -43,7 +43,7 @@ func (r *answer) made(output string) *serving.Made {
 }
 
 // shape returns the shape of the prediction tensor: [rows], or [rows, outputs] if there are several outputs.
-func (r *answer) shape() []int64 {
+func (r *inferResult) shape() []int64 {
 	switch {
 	case r.labels != nil:
 		return []int64{int64(r.Rows), int64(r.width)}
@@ -55,7 +55,7 @@ func (r *answer) shape() []int64 {
 
 // classify replaces the predictions with each row's most likely classes, in Triton's format: strings
 // "score:index:label", the most likely first.
-func (r *answer) classify(most int) error {
+func (r *inferResult) classify(most int) error {
 	names := r.Classes
 	if names == nil {
 		return tidemill.Invalid("the parameter classification is set, but model %s predicts a number, not classes", "leave it out", r.Model)
@@ -80,7 +80,7 @@ func (r *answer) classify(most int) error {
 }
 
 // datatype returns the datatype of the prediction tensor.
-func (r *answer) datatype() string {
+func (r *inferResult) datatype() string {
 	if r.labels != nil {
 		return "BYTES"
 	}
@@ -88,7 +88,7 @@ func (r *answer) datatype() string {
 }
 
 // raw returns the prediction tensor in binary form.
-func (r *answer) raw() []byte {
+func (r *inferResult) raw() []byte {
 	var b []byte
 	if r.labels == nil && r.Offset == 0 {
 		return rawFloat32(r.Values)

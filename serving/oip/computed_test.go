@@ -25,7 +25,7 @@ func computing(t *testing.T) *snapshot.VersionFiles {
 	spec.Label = tidemill.LabelSpec{Column: "bought", Type: tidemill.Binary}
 	spec.Features[0].Column = "twice"
 	spec.Features[3].Column = "near"
-	return predicttest.Make(t, spec, 1)
+	return predicttest.RandomVersion(t, spec, 1)
 }
 
 // Each request is answered with the columns computed from its own rows. It need not supply columns that only the label

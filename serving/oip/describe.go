@@ -34,12 +34,12 @@ type tensorMetadata struct {
 	Parameters map[string]string `json:"parameters,omitempty"`
 }
 
-func (e *edge) serverMetadata() serverMetadata {
+func (e *adapter) serverMetadata() serverMetadata {
 	return serverMetadata{Name: "tidemill", Version: e.s.Version(), Extensions: []string{"binary_tensor_data", "classification", "model_configuration", "statistics", "model_repository(index)", "contributions"}}
 }
 
 // modelMetadata describes one version of a model, and names the versions that are loaded.
-func (e *edge) modelMetadata(ctx context.Context, name, version string) (*modelMetadata, error) {
+func (e *adapter) modelMetadata(ctx context.Context, name, version string) (*modelMetadata, error) {
 	d, err := e.s.Consult(ctx, name, version)
 	if err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func (e *edge) modelMetadata(ctx context.Context, name, version string) (*modelM
 		meta.Made = append(meta.Made, tensorOf(f))
 	}
 	meta.Parameters = map[string]int64{}
-	freshness(meta.Parameters, d.Created, d.Watermark)
+	addFreshnessParameters(meta.Parameters, d.Created, d.Watermark)
 	if d.Held {
 		meta.Parameters[paramVersion], meta.Parameters[paramMaxRows] = d.Version, int64(d.MaxRows)
 	}

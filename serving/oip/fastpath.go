@@ -54,11 +54,11 @@ func (u *fastRequest) read(b []byte) bool {
 		var ok bool
 		switch field {
 		case fieldModel:
-			c.Model, ok = same(old.Model, v)
+			c.Model, ok = reuseString(old.Model, v)
 		case fieldVersion:
-			c.Version, ok = same(old.Version, v)
+			c.Version, ok = reuseString(old.Version, v)
 		case fieldID:
-			c.ID, ok = same("", v)
+			c.ID, ok = reuseString("", v)
 		case fieldTensors:
 			if raw > 0 || len(inputs) == maxInputs {
 				return false
@@ -68,7 +68,7 @@ func (u *fastRequest) read(b []byte) bool {
 			} else {
 				inputs = append(inputs, serving.Input{})
 			}
-			ok = u.tensor(&inputs[len(inputs)-1], v)
+			ok = u.decodeInput(&inputs[len(inputs)-1], v)
 		case fieldRequestRaw:
 			if ok = raw < len(inputs); ok {
 				inputs[raw].Raw = v
@@ -85,8 +85,8 @@ func (u *fastRequest) read(b []byte) bool {
 	return raw > 0 && raw == len(inputs)
 }
 
-// tensor decodes one input, except for its values.
-func (u *fastRequest) tensor(in *serving.Input, b []byte) bool {
+// decodeInput decodes one input, except for its values.
+func (u *fastRequest) decodeInput(in *serving.Input, b []byte) bool {
 	name, datatype := in.Name, in.Datatype
 	*in = serving.Input{}
 	from := len(u.shapes)
@@ -103,9 +103,9 @@ func (u *fastRequest) tensor(in *serving.Input, b []byte) bool {
 		ok := true
 		switch field {
 		case fieldName:
-			in.Name, ok = same(name, v)
+			in.Name, ok = reuseString(name, v)
 		case fieldDatatype:
-			in.Datatype, ok = same(datatype, v)
+			in.Datatype, ok = reuseString(datatype, v)
 		case fieldShape:
 			for len(v) > 0 && ok {
 				d, n := protowire.ConsumeVarint(v)
@@ -125,17 +125,17 @@ func (u *fastRequest) tensor(in *serving.Input, b []byte) bool {
 	return in.Datatype != ""
 }
 
-// same converts v to a string, reusing old if it is equal. It also reports whether the string is valid UTF-8.
-func same(old string, v []byte) (string, bool) {
+// reuseString converts v to a string, reusing old if it is equal. It also reports whether the string is valid UTF-8.
+func reuseString(old string, v []byte) (string, bool) {
 	if old == string(v) {
 		return old, true
 	}
 	return string(v), utf8.Valid(v)
 }
 
-// message encodes predictions as a ModelInferResponse with raw contents. The only response parameter that it supports
+// encodeResponse encodes predictions as a ModelInferResponse with raw contents. The only response parameter that it supports
 // is paramCut, the offsets that live updates have reached.
-func (r *answer) message(id string) []byte {
+func (r *inferResult) encodeResponse(id string) []byte {
 	var shape, version [20]byte
 	dims := shape[:0]
 	for _, d := range r.shape() {

@@ -75,14 +75,14 @@ func TestUsualIsTheMessage(t *testing.T) {
 func TestAnswerIsTheMessage(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		rows, outputs := rapid.IntRange(1, 300).Draw(r, "rows"), rapid.IntRange(1, 3).Draw(r, "outputs")
-		a := &answer{Answer: &serving.Answer{Model: rapid.String().Draw(r, "model"), Version: rapid.Int64Min(1).Draw(r, "version"), Rows: rows, Outputs: outputs}}
+		a := &inferResult{Answer: &serving.Answer{Model: rapid.String().Draw(r, "model"), Version: rapid.Int64Min(1).Draw(r, "version"), Rows: rows, Outputs: outputs}}
 		for i := range rows * outputs {
 			a.Values = append(a.Values, float32(i)/7)
 		}
 		a.Classes = rapid.SliceOfN(rapid.String(), outputs, outputs).Draw(r, "classes")
 		id := rapid.String().Draw(r, "id")
 		got := new(pb.ModelInferResponse)
-		if err := proto.Unmarshal(a.message(id), got); err != nil {
+		if err := proto.Unmarshal(a.encodeResponse(id), got); err != nil {
 			r.Fatal(err)
 		}
 		if want, err := toProto(a, id, true); err != nil || !proto.Equal(got, want) {

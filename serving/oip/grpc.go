@@ -24,8 +24,8 @@ import (
 	pb "github.com/tidemill/tidemill/serving/servingpb"
 )
 
-func register(g *grpc.Server, e *edge) {
-	g.RegisterService(rpc.Counted(serviceDesc()), &inference{edge: e})
+func register(g *grpc.Server, e *adapter) {
+	g.RegisterService(rpc.MeteredService(serviceDesc()), &grpcService{adapter: e})
 }
 
 // serviceDesc returns the service description, with ModelInfer replaced by a handler that has a fast path for common
@@ -43,8 +43,8 @@ func serviceDesc() *grpc.ServiceDesc {
 
 // infer is the handler of ModelInfer.
 func infer(srv any, ctx context.Context, dec func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
-	g := srv.(*inference)
-	in := rpc.Received{As: (*pb.ModelInferRequest)(nil).ProtoReflect().Descriptor()}
+	g := srv.(*grpcService)
+	in := rpc.RawIncoming{As: (*pb.ModelInferRequest)(nil).ProtoReflect().Descriptor()}
 	defer in.Free()
 	if err := dec(&in); err != nil {
 		return nil, err
@@ -68,19 +68,19 @@ func infer(srv any, ctx context.Context, dec func(any) error, interceptor grpc.U
 	return interceptor(ctx, &in, &grpc.UnaryServerInfo{Server: srv, FullMethod: pb.GRPCInferenceService_ModelInfer_FullMethodName}, handle)
 }
 
-func (g *inference) answerFast(ctx context.Context, r *request) (any, error) {
-	a, err := g.answer(ctx, "grpc", r)
+func (g *grpcService) answerFast(ctx context.Context, r *request) (any, error) {
+	a, err := g.runInference(ctx, "grpc", r)
 	if err != nil {
 		return nil, err
 	}
 	if a.parameters() != nil || len(a.Made) > 0 {
 		return toProto(a, r.call.ID, true)
 	}
-	return rpc.Encoded(a.message(r.call.ID)), nil
+	return rpc.Encoded(a.encodeResponse(r.call.ID)), nil
 }
 
-// methods returns the verb of each method of the service.
-func methods() map[string]serving.Verb {
+// methodVerbs returns the verb of each method of the service.
+func methodVerbs() map[string]serving.Verb {
 	const service = "/inference.GRPCInferenceService/"
 	all := serving.Methods(&pb.GRPCInferenceService_ServiceDesc, serving.Describe)
 	all[service+"ServerLive"], all[service+"ServerReady"] = serving.Probe, serving.Probe
@@ -89,21 +89,21 @@ func methods() map[string]serving.Verb {
 	return all
 }
 
-type inference struct {
+type grpcService struct {
 	pb.UnimplementedGRPCInferenceServiceServer
-	*edge
+	*adapter
 	fastRequests sync.Pool // pool of *fastRequest
 }
 
-func (g *inference) ServerLive(context.Context, *pb.ServerLiveRequest) (*pb.ServerLiveResponse, error) {
+func (g *grpcService) ServerLive(context.Context, *pb.ServerLiveRequest) (*pb.ServerLiveResponse, error) {
 	return &pb.ServerLiveResponse{Live: g.s.Alive()}, nil
 }
 
-func (g *inference) ServerReady(context.Context, *pb.ServerReadyRequest) (*pb.ServerReadyResponse, error) {
+func (g *grpcService) ServerReady(context.Context, *pb.ServerReadyRequest) (*pb.ServerReadyResponse, error) {
 	return &pb.ServerReadyResponse{Ready: g.s.Ready()}, nil
 }
 
-func (g *inference) ModelReady(ctx context.Context, r *pb.ModelReadyRequest) (*pb.ModelReadyResponse, error) {
+func (g *grpcService) ModelReady(ctx context.Context, r *pb.ModelReadyRequest) (*pb.ModelReadyResponse, error) {
 	ready, err := g.s.ModelReady(ctx, r.GetName(), r.GetVersion())
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return &pb.ModelReadyResponse{}, nil // not an error, because clients poll this method for a model that does not exist yet
@@ -114,12 +114,12 @@ func (g *inference) ModelReady(ctx context.Context, r *pb.ModelReadyRequest) (*p
 	return &pb.ModelReadyResponse{Ready: ready}, nil
 }
 
-func (g *inference) ServerMetadata(context.Context, *pb.ServerMetadataRequest) (*pb.ServerMetadataResponse, error) {
+func (g *grpcService) ServerMetadata(context.Context, *pb.ServerMetadataRequest) (*pb.ServerMetadataResponse, error) {
 	m := g.serverMetadata()
 	return &pb.ServerMetadataResponse{Name: m.Name, Version: m.Version, Extensions: m.Extensions}, nil
 }
 
-func tensors(all []tensorMetadata) []*pb.ModelMetadataResponse_TensorMetadata {
+func encodeTensorMetadata(all []tensorMetadata) []*pb.ModelMetadataResponse_TensorMetadata {
 	out := make([]*pb.ModelMetadataResponse_TensorMetadata, len(all))
 	for i, t := range all {
 		out[i] = &pb.ModelMetadataResponse_TensorMetadata{Name: t.Name, Datatype: t.Datatype, Shape: t.Shape}
@@ -130,7 +130,7 @@ func tensors(all []tensorMetadata) []*pb.ModelMetadataResponse_TensorMetadata {
 	return out
 }
 
-func (g *inference) ModelMetadata(ctx context.Context, r *pb.ModelMetadataRequest) (*pb.ModelMetadataResponse, error) {
+func (g *grpcService) ModelMetadata(ctx context.Context, r *pb.ModelMetadataRequest) (*pb.ModelMetadataResponse, error) {
 	m, err := g.modelMetadata(ctx, r.GetName(), r.GetVersion())
 	if err != nil {
 		return nil, err
@@ -142,18 +142,18 @@ func (g *inference) ModelMetadata(ctx context.Context, r *pb.ModelMetadataReques
 		}
 		resp.Parameters[name] = &pb.InferParameter{ParameterChoice: &pb.InferParameter_Int64Param{Int64Param: v}}
 	}
-	resp.Inputs, resp.Outputs, resp.OptionalInputs, resp.OptionalOutputs = tensors(m.Inputs), tensors(m.Outputs), tensors(m.Optional), tensors(m.Made)
+	resp.Inputs, resp.Outputs, resp.OptionalInputs, resp.OptionalOutputs = encodeTensorMetadata(m.Inputs), encodeTensorMetadata(m.Outputs), encodeTensorMetadata(m.Optional), encodeTensorMetadata(m.Made)
 	return resp, nil
 }
 
-func (g *inference) ModelInfer(ctx context.Context, in *pb.ModelInferRequest) (*pb.ModelInferResponse, error) {
+func (g *grpcService) ModelInfer(ctx context.Context, in *pb.ModelInferRequest) (*pb.ModelInferResponse, error) {
 	start := time.Now()
 	req, err := fromProto(in)
 	if err != nil {
 		g.s.Refused(in.GetModelName(), "grpc", start, err)
 		return nil, err
 	}
-	resp, err := g.answer(ctx, "grpc", req)
+	resp, err := g.runInference(ctx, "grpc", req)
 	if err != nil {
 		return nil, err
 	}
@@ -161,7 +161,7 @@ func (g *inference) ModelInfer(ctx context.Context, in *pb.ModelInferRequest) (*
 }
 
 // toProto converts an answer to a response message. raw is true if the request had raw contents.
-func toProto(resp *answer, id string, raw bool) (*pb.ModelInferResponse, error) {
+func toProto(resp *inferResult, id string, raw bool) (*pb.ModelInferResponse, error) {
 	answer := &pb.ModelInferResponse{ModelName: resp.Model, ModelVersion: strconv.FormatInt(resp.Version, 10), Id: id}
 	for name, v := range resp.parameters() {
 		if answer.Parameters == nil {
@@ -180,7 +180,7 @@ func toProto(resp *answer, id string, raw bool) (*pb.ModelInferResponse, error) 
 		answer.Parameters[paramCut] = &pb.InferParameter{ParameterChoice: &pb.InferParameter_StringParam{StringParam: resp.Cut}}
 	}
 	for _, name := range resp.names() {
-		made := resp.made(name)
+		made := resp.extraOutput(name)
 		out := &pb.ModelInferResponse_InferOutputTensor{Name: name, Datatype: resp.datatype(), Shape: resp.shape()}
 		if made != nil {
 			out.Datatype, out.Shape = made.Datatype, made.Shape(resp.Rows)
@@ -203,7 +203,7 @@ func toProto(resp *answer, id string, raw bool) (*pb.ModelInferResponse, error) 
 			answer.RawOutputContents = append(answer.RawOutputContents, resp.raw())
 		case made != nil:
 			var err error
-			if out.Contents, err = contents(made, resp.Rows); err != nil {
+			if out.Contents, err = typedContents(made, resp.Rows); err != nil {
 				return nil, err
 			}
 		case resp.labels != nil:
@@ -220,8 +220,8 @@ func toProto(resp *answer, id string, raw bool) (*pb.ModelInferResponse, error) 
 	return answer, nil
 }
 
-// contents converts an extra output to typed contents.
-func contents(m *serving.Made, rows int) (*pb.InferTensorContents, error) {
+// typedContents converts an extra output to typed contents.
+func typedContents(m *serving.Made, rows int) (*pb.InferTensorContents, error) {
 	col, err := tensor.Decode(m.Datatype, m.Raw, "", m.Elements(rows))
 	if err != nil {
 		return nil, err
@@ -248,7 +248,7 @@ func contents(m *serving.Made, rows int) (*pb.InferTensorContents, error) {
 }
 
 // ModelStreamInfer answers the requests of a stream in order. A failed request does not end the stream.
-func (g *inference) ModelStreamInfer(stream pb.GRPCInferenceService_ModelStreamInferServer) error {
+func (g *grpcService) ModelStreamInfer(stream pb.GRPCInferenceService_ModelStreamInferServer) error {
 	for {
 		in, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -268,7 +268,7 @@ func (g *inference) ModelStreamInfer(stream pb.GRPCInferenceService_ModelStreamI
 	}
 }
 
-func (g *inference) ModelConfig(ctx context.Context, r *pb.ModelConfigRequest) (*pb.ModelConfigResponse, error) {
+func (g *grpcService) ModelConfig(ctx context.Context, r *pb.ModelConfigRequest) (*pb.ModelConfigResponse, error) {
 	c, err := g.modelConfig(ctx, r.GetName(), r.GetVersion())
 	if err != nil {
 		return nil, err
@@ -283,7 +283,7 @@ func (g *inference) ModelConfig(ctx context.Context, r *pb.ModelConfigRequest) (
 	return &pb.ModelConfigResponse{Config: out}, nil
 }
 
-func (g *inference) ModelStatistics(ctx context.Context, r *pb.ModelStatisticsRequest) (*pb.ModelStatisticsResponse, error) {
+func (g *grpcService) ModelStatistics(ctx context.Context, r *pb.ModelStatisticsRequest) (*pb.ModelStatisticsResponse, error) {
 	all, err := g.statistics(ctx, r.GetName(), r.GetVersion())
 	if err != nil {
 		return nil, err
@@ -304,7 +304,7 @@ func (g *inference) ModelStatistics(ctx context.Context, r *pb.ModelStatisticsRe
 	return resp, nil
 }
 
-func (g *inference) RepositoryIndex(ctx context.Context, r *pb.RepositoryIndexRequest) (*pb.RepositoryIndexResponse, error) {
+func (g *grpcService) RepositoryIndex(ctx context.Context, r *pb.RepositoryIndexRequest) (*pb.RepositoryIndexResponse, error) {
 	resp := &pb.RepositoryIndexResponse{}
 	for _, m := range g.index(ctx, r.GetReady()) {
 		resp.Models = append(resp.Models, &pb.RepositoryIndexResponse_ModelIndex{Name: m.Name, Version: m.Version, State: m.State, Reason: m.Reason})
@@ -324,7 +324,7 @@ func rawFloat32(v []float32) []byte {
 func fromProto(in *pb.ModelInferRequest) (*request, error) {
 	r := &request{call: serving.Call{Model: in.GetModelName(), Version: in.GetModelVersion(), ID: in.GetId()}}
 	for name, p := range in.GetParameters() {
-		if err := r.take(name, fromParameter(p)); err != nil {
+		if err := r.applyParameter(name, fromParameter(p)); err != nil {
 			return nil, err
 		}
 	}

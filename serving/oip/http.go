@@ -13,21 +13,21 @@ import (
 // headerLength is the HTTP header that gives the length of the JSON before the binary tensors.
 const headerLength = "Inference-Header-Content-Length"
 
-func (e *edge) live(w http.ResponseWriter, _ *http.Request) {
+func (e *adapter) handleLive(w http.ResponseWriter, _ *http.Request) {
 	live := e.s.Alive()
 	serving.Respond(w, readyCode(live), map[string]bool{"live": live})
 }
 
-func (e *edge) ready(w http.ResponseWriter, _ *http.Request) {
+func (e *adapter) handleReady(w http.ResponseWriter, _ *http.Request) {
 	ready := e.s.Ready()
 	serving.Respond(w, readyCode(ready), map[string]bool{"ready": ready})
 }
 
-func (e *edge) server(w http.ResponseWriter, _ *http.Request) {
+func (e *adapter) handleServerMetadata(w http.ResponseWriter, _ *http.Request) {
 	serving.Respond(w, http.StatusOK, e.serverMetadata())
 }
 
-func (e *edge) repository(w http.ResponseWriter, r *http.Request) {
+func (e *adapter) handleRepositoryIndex(w http.ResponseWriter, r *http.Request) {
 	var want struct{ Ready bool }
 	data, done, err := e.s.Body(w, r)
 	if err == nil {
@@ -39,22 +39,22 @@ func (e *edge) repository(w http.ResponseWriter, r *http.Request) {
 	respond(w, e.index(r.Context(), want.Ready), err)
 }
 
-func (e *edge) model(w http.ResponseWriter, r *http.Request) {
+func (e *adapter) handleModelMetadata(w http.ResponseWriter, r *http.Request) {
 	v, err := e.modelMetadata(r.Context(), r.PathValue("model"), r.PathValue("version"))
 	respond(w, v, err)
 }
 
-func (e *edge) config(w http.ResponseWriter, r *http.Request) {
+func (e *adapter) handleModelConfig(w http.ResponseWriter, r *http.Request) {
 	v, err := e.modelConfig(r.Context(), r.PathValue("model"), r.PathValue("version"))
 	respond(w, v, err)
 }
 
-func (e *edge) stats(w http.ResponseWriter, r *http.Request) {
+func (e *adapter) handleStatistics(w http.ResponseWriter, r *http.Request) {
 	v, err := e.statistics(r.Context(), r.PathValue("model"), r.PathValue("version"))
 	respond(w, map[string]any{"model_stats": v}, err)
 }
 
-func (e *edge) modelReady(w http.ResponseWriter, r *http.Request) {
+func (e *adapter) modelReady(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("model")
 	ready, err := e.s.ModelReady(r.Context(), name, r.PathValue("version"))
 	if err != nil {
@@ -82,7 +82,7 @@ func respond(w http.ResponseWriter, v any, err error) {
 	serving.Respond(w, http.StatusOK, v)
 }
 
-func (e *edge) infer(w http.ResponseWriter, r *http.Request) {
+func (e *adapter) infer(w http.ResponseWriter, r *http.Request) {
 	head, tail, err := e.inferHTTP(w, r)
 	if err != nil {
 		serving.Refuse(w, err)
@@ -103,7 +103,7 @@ func (e *edge) infer(w http.ResponseWriter, r *http.Request) {
 
 // inferHTTP answers an HTTP inference request. head is the JSON of the response, and tail holds its binary tensors, if
 // any.
-func (e *edge) inferHTTP(w http.ResponseWriter, r *http.Request) (head, tail []byte, err error) {
+func (e *adapter) inferHTTP(w http.ResponseWriter, r *http.Request) (head, tail []byte, err error) {
 	start, model := time.Now(), r.PathValue("model")
 	refuse := func(err error) ([]byte, []byte, error) {
 		e.s.Refused(model, "http", start, err)
@@ -128,7 +128,7 @@ func (e *edge) inferHTTP(w http.ResponseWriter, r *http.Request) (head, tail []b
 	}
 	req.call.Model, req.call.Version, req.call.Client = model, r.PathValue("version"), r.RemoteAddr
 	req.call.ID = req.id
-	a, err := e.answer(r.Context(), "http", &req.request)
+	a, err := e.runInference(r.Context(), "http", &req.request)
 	if err != nil {
 		return nil, nil, err
 	}

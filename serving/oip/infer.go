@@ -26,8 +26,8 @@ type httpRequest struct {
 	binaryPerOutput []int // value of the parameter binary_data for each requested output: 1 for true, 0 for false, -1 if it is not given
 }
 
-// binary reports whether output i of the response must be binary.
-func (r *httpRequest) binary(i int) bool {
+// isBinaryOutput reports whether output i of the response must be binary.
+func (r *httpRequest) isBinaryOutput(i int) bool {
 	if i < len(r.binaryPerOutput) && r.binaryPerOutput[i] >= 0 {
 		return r.binaryPerOutput[i] == 1
 	}
@@ -57,7 +57,7 @@ func parseInfer(body []byte, header []string) (*httpRequest, error) {
 	if p.Next() != '{' {
 		return nil, p.Fail("the body is an object with inputs")
 	}
-	if err := p.Object(p.top); err != nil {
+	if err := p.Object(p.topLevelField); err != nil {
 		return nil, err
 	}
 	if err := p.End(); err != nil {
@@ -90,10 +90,10 @@ type parser struct {
 	sizes  []int64 // size of each input's binary data; -1 if it has none
 }
 
-func (p *parser) top(key string) (err error) {
+func (p *parser) topLevelField(key string) (err error) {
 	switch key { // some clients send null for omitted fields
 	case "id", "parameters", "outputs":
-		if p.Word("null") {
+		if p.ConsumeLiteral("null") {
 			return nil
 		}
 	}
@@ -109,7 +109,7 @@ func (p *parser) top(key string) (err error) {
 			if name == "binary_data_output" {
 				p.req.binaryOutput = value.b
 			}
-			return p.req.take(name, value)
+			return p.req.applyParameter(name, value)
 		})
 	case "inputs":
 		p.inputs = true
@@ -153,7 +153,7 @@ func (p *parser) input() error {
 		case "data":
 			t.JSON, err = p.Skip()
 		case "parameters":
-			if p.Word("null") {
+			if p.ConsumeLiteral("null") {
 				return nil
 			}
 			err = p.Object(func(name string) error {
@@ -208,7 +208,7 @@ func (p *parser) output() error {
 		case "name":
 			name, err = p.Text()
 		case "parameters":
-			if p.Word("null") {
+			if p.ConsumeLiteral("null") {
 				return nil
 			}
 			err = p.Object(func(key string) error {
@@ -256,7 +256,7 @@ func (p *parser) parameter() (parameter, error) {
 }
 
 // encodeInfer encodes a response as JSON, followed by the outputs that were requested in binary form.
-func encodeInfer(req *httpRequest, a *answer) (head, tail []byte, err error) {
+func encodeInfer(req *httpRequest, a *inferResult) (head, tail []byte, err error) {
 	b := append([]byte(`{"model_name":`), quoteJSON(a.Model)...)
 	b = append(b, `,"model_version":"`...)
 	b = strconv.AppendInt(b, a.Version, 10)
@@ -288,7 +288,7 @@ func encodeInfer(req *httpRequest, a *answer) (head, tail []byte, err error) {
 			b = append(b, ',')
 		}
 		var raw []byte
-		made, nulls := a.made(name), ""
+		made, nulls := a.extraOutput(name), ""
 		if made != nil {
 			b = append(append(b, `{"name":`...), quoteJSON(name)...)
 			b = append(b, `,"datatype":"`+made.Datatype+`","shape":[`...)
@@ -300,11 +300,11 @@ func encodeInfer(req *httpRequest, a *answer) (head, tail []byte, err error) {
 		}
 		b = append(b, ']')
 		parameters := a.outputParameters(made)
-		if parameters != nil && !req.binary(i) {
+		if parameters != nil && !req.isBinaryOutput(i) {
 			b = append(appendParameters(append(b, `,"parameters":{`...), parameters), '}')
 		}
 		switch {
-		case req.binary(i):
+		case req.isBinaryOutput(i):
 			if made == nil {
 				raw = a.raw()
 			}
@@ -352,7 +352,7 @@ func jsonList(names []string) string {
 
 // outputParameters returns the name and value of each parameter that describes the elements of an output. m is nil for
 // the prediction.
-func (r *answer) outputParameters(m *serving.Made) [][2]string {
+func (r *inferResult) outputParameters(m *serving.Made) [][2]string {
 	switch {
 	case m == nil && r.Outputs > 1 && r.labels == nil:
 		return [][2]string{{paramClassNames, jsonList(r.Classes)}}
@@ -397,7 +397,7 @@ func appendMade(b []byte, m *serving.Made, rows int) ([]byte, error) {
 }
 
 // appendData writes the elements of the prediction.
-func (r *answer) appendData(b []byte) []byte {
+func (r *inferResult) appendData(b []byte) []byte {
 	for i, l := range r.labels {
 		if i > 0 {
 			b = append(b, ',')

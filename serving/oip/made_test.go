@@ -120,7 +120,7 @@ func TestMadeColumnsInJSON(t *testing.T) {
 }
 
 func TestContentsOfBooleanLists(t *testing.T) {
-	got, err := contents(&serving.Made{Datatype: "BOOL", Raw: []byte{1, 0, 0, 1}, Width: []int64{2}}, 2)
+	got, err := typedContents(&serving.Made{Datatype: "BOOL", Raw: []byte{1, 0, 0, 1}, Width: []int64{2}}, 2)
 	if want := []bool{true, false, false, true}; err != nil || !slices.Equal(got.GetBoolContents(), want) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
 	}

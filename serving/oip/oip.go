@@ -15,29 +15,29 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// edge adapts a serving.Server to the protocol.
-type edge struct{ s *serving.Server }
+// adapter adapts a serving.Server to the protocol.
+type adapter struct{ s *serving.Server }
 
 // New returns the protocol for a server.
 func New(s *serving.Server) serving.Protocol {
-	e := &edge{s}
+	e := &adapter{s}
 	p := serving.Protocol{
 		Register: func(g *grpc.Server) { register(g, e) },
-		Methods:  methods(),
+		Methods:  methodVerbs(),
 		Routes: []serving.Route{
-			{Method: http.MethodGet, Path: "/v2/health/live", Verb: serving.Probe, Handle: e.live},
-			{Method: http.MethodGet, Path: "/v2/health/ready", Verb: serving.Probe, Handle: e.ready},
-			{Method: http.MethodGet, Path: "/v2", Verb: serving.Describe, Handle: e.server},
-			{Method: http.MethodPost, Path: "/v2/repository/index", Verb: serving.Describe, Handle: e.repository},
-			{Method: http.MethodGet, Path: "/v2/models/stats", Verb: serving.Describe, Handle: e.stats},
+			{Method: http.MethodGet, Path: "/v2/health/live", Verb: serving.Probe, Handle: e.handleLive},
+			{Method: http.MethodGet, Path: "/v2/health/ready", Verb: serving.Probe, Handle: e.handleReady},
+			{Method: http.MethodGet, Path: "/v2", Verb: serving.Describe, Handle: e.handleServerMetadata},
+			{Method: http.MethodPost, Path: "/v2/repository/index", Verb: serving.Describe, Handle: e.handleRepositoryIndex},
+			{Method: http.MethodGet, Path: "/v2/models/stats", Verb: serving.Describe, Handle: e.handleStatistics},
 		},
 	}
 	for _, of := range []string{"/v2/models/{model}", "/v2/models/{model}/versions/{version}"} {
 		p.Routes = append(p.Routes,
-			serving.Route{Method: http.MethodGet, Path: of, Verb: serving.Consult, Handle: e.model},
+			serving.Route{Method: http.MethodGet, Path: of, Verb: serving.Consult, Handle: e.handleModelMetadata},
 			serving.Route{Method: http.MethodGet, Path: of + "/ready", Verb: serving.Consult, Handle: e.modelReady},
-			serving.Route{Method: http.MethodGet, Path: of + "/stats", Verb: serving.Describe, Handle: e.stats},
-			serving.Route{Method: http.MethodGet, Path: of + "/config", Verb: serving.Describe, Handle: e.config},
+			serving.Route{Method: http.MethodGet, Path: of + "/stats", Verb: serving.Describe, Handle: e.handleStatistics},
+			serving.Route{Method: http.MethodGet, Path: of + "/config", Verb: serving.Describe, Handle: e.handleModelConfig},
 			serving.Route{Method: http.MethodPost, Path: of + "/infer", Verb: serving.Predict, Handle: e.infer},
 		)
 	}
@@ -84,7 +84,7 @@ const (
 )
 
 // parameters returns the boolean and integer parameters of a response. true is represented as 1.
-func (r *answer) parameters() map[string]int64 {
+func (r *inferResult) parameters() map[string]int64 {
 	var all map[string]int64
 	set := func(name string, v int64) {
 		if all == nil {
@@ -105,13 +105,13 @@ func (r *answer) parameters() map[string]int64 {
 		if all == nil {
 			all = map[string]int64{}
 		}
-		freshness(all, r.Created, r.Watermark)
+		addFreshnessParameters(all, r.Created, r.Watermark)
 	}
 	return all
 }
 
-// freshness adds the parameters for a version's creation time and, if it is known, its watermark.
-func freshness(all map[string]int64, created, watermark time.Time) {
+// addFreshnessParameters adds the parameters for a version's creation time and, if it is known, its watermark.
+func addFreshnessParameters(all map[string]int64, created, watermark time.Time) {
 	all[paramCreated] = created.UnixMilli()
 	if !watermark.IsZero() {
 		all[paramWatermark] = watermark.UnixMilli()
@@ -121,8 +121,8 @@ func freshness(all map[string]int64, created, watermark time.Time) {
 // isBoolParam reports whether the named response parameter is a boolean.
 func isBoolParam(name string) bool { return name == paramConstant || name == paramStale }
 
-// answer runs a request. protocol is the label for metrics.
-func (e *edge) answer(ctx context.Context, protocol string, r *request) (*answer, error) {
+// runInference runs a request. protocol is the label for metrics.
+func (e *adapter) runInference(ctx context.Context, protocol string, r *request) (*inferResult, error) {
 	start := time.Now()
 	slices.Sort(r.implied) // the parameters of a gRPC request have no order
 	for _, name := range r.implied {
@@ -153,7 +153,7 @@ func (e *edge) answer(ctx context.Context, protocol string, r *request) (*answer
 	if err != nil {
 		return nil, err
 	}
-	a := &answer{Answer: got, fresh: r.fresh, outputs: r.outputs}
+	a := &inferResult{Answer: got, fresh: r.fresh, outputs: r.outputs}
 	if r.classes > 0 {
 		return a, a.classify(r.classes)
 	}
@@ -183,8 +183,8 @@ type parameter struct {
 	s    string // the string, or the JSON of another value
 }
 
-// take validates and applies a request parameter.
-func (r *request) take(name string, p parameter) error {
+// applyParameter validates and applies a request parameter.
+func (r *request) applyParameter(name string, p parameter) error {
 	want := ""
 	switch name {
 	case paramTimeout:

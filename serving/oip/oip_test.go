@@ -105,7 +105,7 @@ func (w *world) write(f *snapshot.VersionFiles) {
 // champion.
 func (w *world) crown(model string, version int64) {
 	w.t.Helper()
-	c, err := registry.Champions(w.store, model)
+	c, err := registry.ChampionChain(w.store, model)
 	if err != nil {
 		w.t.Fatal(err)
 	}

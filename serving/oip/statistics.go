@@ -8,24 +8,24 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// duration is the JSON form of a number of requests and their total time.
-type duration struct {
+// durationStat is the JSON form of a number of requests and their total time.
+type durationStat struct {
 	Count int64 `json:"count"`
 	NS    int64 `json:"ns"`
 }
 
 // modelStatistics holds a model's request statistics in Triton's format.
 type modelStatistics struct {
-	Name       string              `json:"name"`
-	Version    string              `json:"version"`
-	Last       int64               `json:"last_inference"`
-	Inferences int64               `json:"inference_count"` // number of predicted rows
-	Executions int64               `json:"execution_count"`
-	Stats      map[string]duration `json:"inference_stats"`
+	Name       string                  `json:"name"`
+	Version    string                  `json:"version"`
+	Last       int64                   `json:"last_inference"`
+	Inferences int64                   `json:"inference_count"` // number of predicted rows
+	Executions int64                   `json:"execution_count"`
+	Stats      map[string]durationStat `json:"inference_stats"`
 }
 
 // statistics returns the statistics of the named model, or of all models if name is empty.
-func (e *edge) statistics(ctx context.Context, name, version string) ([]modelStatistics, error) {
+func (e *adapter) statistics(ctx context.Context, name, version string) ([]modelStatistics, error) {
 	names := []string{name}
 	if name == "" {
 		names = e.s.Models(ctx)
@@ -40,10 +40,10 @@ func (e *edge) statistics(ctx context.Context, name, version string) ([]modelSta
 			return nil, err
 		}
 		t := e.s.Traffic(n)
-		of := func(d time.Duration) duration { return duration{t.Answered, int64(d)} }
+		of := func(d time.Duration) durationStat { return durationStat{t.Answered, int64(d)} }
 		stats := modelStatistics{
 			Name: n, Version: strconv.FormatInt(d.Version, 10), Inferences: t.Rows, Executions: t.Answered,
-			Stats: map[string]duration{
+			Stats: map[string]durationStat{
 				"success": of(t.Took), "fail": {t.Refused + t.Wrong + t.Failed + t.Cancelled, int64(t.Lost)},
 				"queue": of(t.Queued), "compute_infer": of(t.Computed), "compute_input": of(0), "compute_output": of(0),
 			},
@@ -74,28 +74,28 @@ type configTensor struct {
 	Optional bool `json:"optional,omitempty"`
 }
 
-func (e *edge) modelConfig(ctx context.Context, name, version string) (*modelConfig, error) {
+func (e *adapter) modelConfig(ctx context.Context, name, version string) (*modelConfig, error) {
 	d, err := e.s.Describe(ctx, name, version)
 	if err != nil {
 		return nil, err
 	}
 	c := &modelConfig{Name: d.Model, Platform: "tidemill", Backend: "tidemill", MaxBatch: d.MaxRows}
 	for _, f := range d.Inputs {
-		c.Inputs = append(c.Inputs, config(f))
+		c.Inputs = append(c.Inputs, configTensorOf(f))
 	}
 	for _, f := range d.Optional {
-		t := config(f)
+		t := configTensorOf(f)
 		t.Optional = true
 		c.Inputs = append(c.Inputs, t)
 	}
-	c.Outputs = []configTensor{config(d.Output)}
+	c.Outputs = []configTensor{configTensorOf(d.Output)}
 	for _, f := range d.Further {
-		c.Outputs = append(c.Outputs, config(f))
+		c.Outputs = append(c.Outputs, configTensorOf(f))
 	}
 	return c, nil
 }
 
-func config(f serving.Field) configTensor {
+func configTensorOf(f serving.Field) configTensor {
 	t := configTensor{Name: f.Name, Type: "TYPE_" + f.Datatype, Dims: f.Shape[1:]}
 	if f.Datatype == "BYTES" {
 		t.Type = "TYPE_STRING"
@@ -106,8 +106,8 @@ func config(f serving.Field) configTensor {
 	return t
 }
 
-// indexed is one version of a model in the repository index.
-type indexed struct {
+// repositoryEntry is one version of a model in the repository index.
+type repositoryEntry struct {
 	Name    string `json:"name"`
 	Version string `json:"version,omitempty"`
 	State   string `json:"state"`
@@ -115,18 +115,18 @@ type indexed struct {
 }
 
 // index lists every loaded version. Unless ready is set, it also lists the models that have no version yet.
-func (e *edge) index(ctx context.Context, ready bool) []indexed {
-	all := []indexed{}
+func (e *adapter) index(ctx context.Context, ready bool) []repositoryEntry {
+	all := []repositoryEntry{}
 	for _, name := range e.s.Models(ctx) {
 		d, err := e.s.Describe(ctx, name, "")
 		if err != nil {
 			if !ready {
-				all = append(all, indexed{Name: name, State: "UNAVAILABLE", Reason: "no version is published yet"})
+				all = append(all, repositoryEntry{Name: name, State: "UNAVAILABLE", Reason: "no version is published yet"})
 			}
 			continue
 		}
 		for _, v := range d.Versions {
-			all = append(all, indexed{Name: name, Version: strconv.FormatInt(v, 10), State: "READY"})
+			all = append(all, repositoryEntry{Name: name, Version: strconv.FormatInt(v, 10), State: "READY"})
 		}
 	}
 	return all

@@ -17,7 +17,7 @@ func New(s *serving.Server) serving.Protocol {
 	return serving.Protocol{Routes: []serving.Route{{
 		Method: http.MethodGet, Path: "/openapi.json", Verb: serving.Describe,
 		Handle: func(w http.ResponseWriter, r *http.Request) {
-			serving.Respond(w, http.StatusOK, describe(r.Context(), s))
+			serving.Respond(w, http.StatusOK, buildDocument(r.Context(), s))
 		},
 	}}}
 }
@@ -27,10 +27,10 @@ type object = map[string]any
 // maxModels limits the number of models in the document. Further models are called in the same way.
 const maxModels = 200
 
-func describe(ctx context.Context, s *serving.Server) object {
+func buildDocument(ctx context.Context, s *serving.Server) object {
 	version := cmp.Or(s.Version(), "devel")
 	paths, schemas := object{
-		"/v1/models":              object{"get": operation("models", "The models that are served", nil, object{"type": "object", "properties": object{"models": list(object{"type": "string"})}})},
+		"/v1/models":              object{"get": operation("models", "The models that are served", nil, object{"type": "object", "properties": object{"models": arraySchema(object{"type": "string"})}})},
 		"/v1/topics/{topic}/rows": object{"post": appendOperation()},
 		"/v2/health/ready":        object{"get": operation("ready", "Whether the server is ready", nil, object{"type": "object", "properties": object{"ready": object{"type": "boolean"}}})},
 	}, object{"Error": object{"type": "object", "properties": object{"error": object{"type": "string"}}, "required": []string{"error"}}}
@@ -42,7 +42,7 @@ func describe(ctx context.Context, s *serving.Server) object {
 		id := identifier(name)
 		columns, needs := object{}, []string{}
 		for _, f := range d.Takes() {
-			columns[f.Name] = column(f)
+			columns[f.Name] = columnSchema(f)
 		}
 		for _, f := range d.Inputs {
 			needs = append(needs, f.Name)
@@ -50,11 +50,11 @@ func describe(ctx context.Context, s *serving.Server) object {
 		schemas[id+"_row"] = object{"type": "object", "properties": columns, "required": needs, "description": "A row of the model " + name + ". A missing value is null."}
 		row, prediction := object{"$ref": "#/components/schemas/" + id + "_row"}, object{"type": "number"}
 		if len(d.Output.Shape) > 1 {
-			prediction = list(prediction)
+			prediction = arraySchema(prediction)
 		}
 		paths["/v1/models/"+url.PathEscape(name)+":predict"] = object{"post": operation("predict_"+id, "Predictions of "+name,
 			object{"type": "object", "properties": object{"instances": object{"type": "array", "items": row, "minItems": 1, "maxItems": d.MaxRows}}, "required": []string{"instances"}},
-			object{"type": "object", "properties": object{"predictions": list(prediction)}, "required": []string{"predictions"}})}
+			object{"type": "object", "properties": object{"predictions": arraySchema(prediction)}, "required": []string{"predictions"}})}
 		paths["/v2/models/"+url.PathEscape(name)] = object{"get": operation("metadata_"+id, "The columns of "+name+", in the Open Inference Protocol", nil, object{"type": "object"})}
 	}
 	return object{
@@ -80,7 +80,7 @@ func appendOperation() object {
 	text, count := object{"type": "string"}, object{"type": "integer"}
 	o := operation("append", "Append rows to a topic, which is created if necessary", nil, object{
 		"type": "object", "required": []string{"topic", "rows", "skipped"},
-		"properties": object{"topic": text, "rows": count, "skipped": count, "notices": list(text)},
+		"properties": object{"topic": text, "rows": count, "skipped": count, "notices": arraySchema(text)},
 	})
 	parameter := func(in, name, description string, schema object) object {
 		return object{"in": in, "name": name, "description": description, "schema": schema, "required": in == "path"}
@@ -94,7 +94,7 @@ func appendOperation() object {
 		parameter("query", "decimal", "The decimal mark of numbers in CSV", object{"type": "string", "enum": []string{".", ","}}),
 	}
 	o["requestBody"] = object{"required": true, "content": object{
-		"application/json":          object{"schema": list(object{"type": "object", "additionalProperties": true})},
+		"application/json":          object{"schema": arraySchema(object{"type": "object", "additionalProperties": true})},
 		"application/x-ndjson":      object{"schema": text},
 		"text/csv":                  object{"schema": text},
 		"text/tab-separated-values": object{"schema": text},
@@ -102,10 +102,10 @@ func appendOperation() object {
 	return o
 }
 
-func list(of object) object { return object{"type": "array", "items": of} }
+func arraySchema(of object) object { return object{"type": "array", "items": of} }
 
-// column returns the JSON schema of a column's values.
-func column(f serving.Field) object {
+// columnSchema returns the JSON schema of a column's values.
+func columnSchema(f serving.Field) object {
 	kind := "number"
 	switch {
 	case f.Unit != "":

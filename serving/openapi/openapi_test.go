@@ -26,7 +26,7 @@ func TestDocument(t *testing.T) {
 	if err := snapshot.WriteVersion(t.Context(), store, predicttest.Files(t, "m", 3)); err != nil {
 		t.Fatal(err)
 	}
-	chain, err := registry.Champions(store, "m")
+	chain, err := registry.ChampionChain(store, "m")
 	if err == nil {
 		err = registry.AppendChampion(t.Context(), chain, tidemill.Champion{Model: "m", Seq: 1, Version: 3, Kind: "gate", By: "gate", Why: "test"})
 	}

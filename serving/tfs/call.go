@@ -21,20 +21,20 @@ func checkSignature(name string) error {
 		return nil
 	}
 	// TensorFlow Serving uses the same status code.
-	return &rpc.Error{Code: codes.FailedPrecondition, Message: "signature " + strconv.Quote(shorten(name)) + " (the one signature is called serving_default)"}
+	return &rpc.Error{Code: codes.FailedPrecondition, Message: "signature " + strconv.Quote(truncateForError(name)) + " (the one signature is called serving_default)"}
 }
 
-// labelled converts a version label to a version name for package serving. A number is accepted too, because common
+// versionNameForLabel converts a version label to a version name for package serving. A number is accepted too, because common
 // load generators send it as a label.
-func labelled(label string) (string, error) {
+func versionNameForLabel(label string) (string, error) {
 	if label == "" {
 		return "", tidemill.Invalid("an empty version label", "leave it out for the version that serves")
 	}
 	return label, nil
 }
 
-// classesOf returns the scores of one row's classes, in the order of Description.Classes.
-func classesOf(a *serving.Answer, row int) []float32 {
+// classScores returns the scores of one row's classes, in the order of Description.Classes.
+func classScores(a *serving.Answer, row int) []float32 {
 	values := a.Values[row*a.Outputs : (row+1)*a.Outputs]
 	if a.Outputs == 1 {
 		return []float32{1 - values[0], values[0]}
@@ -63,11 +63,11 @@ func soleInput(d *serving.Description) (string, error) {
 	for i, f := range d.Inputs {
 		names[i] = f.Name
 	}
-	return "", tidemill.Invalid("the request has values without names, but model %s has %d inputs", fmt.Sprintf("name them: an object with %s", shorten(strings.Join(names, ", "))), d.Model, len(names))
+	return "", tidemill.Invalid("the request has values without names, but model %s has %d inputs", fmt.Sprintf("name them: an object with %s", truncateForError(strings.Join(names, ", "))), d.Model, len(names))
 }
 
-// shorten truncates s for use in an error message.
-func shorten(s string) string {
+// truncateForError truncates s for use in an error message.
+func truncateForError(s string) string {
 	if r := []rune(s); len(r) > 200 {
 		return string(r[:200]) + "…"
 	}

@@ -16,7 +16,7 @@ func TestEvents(t *testing.T) {
 		`{"user": {"plan": "paid", "address.country": "de"}, "minutes": 5, "photo": {"b64": "AA=="}}`,
 	} {
 		g := newGrid(d, 1)
-		if err := g.object(0, []byte(text)); err != nil {
+		if err := g.addRowObject(0, []byte(text)); err != nil {
 			t.Fatal(err)
 		}
 		for at, want := range []string{`"paid"`, `"de"`, "5", `{"b64": "AA=="}`} {
@@ -26,7 +26,7 @@ func TestEvents(t *testing.T) {
 		}
 	}
 	g := newGrid(d, 1)
-	if err := g.object(0, []byte(strings.Repeat(`{"a":`, 40)+"1"+strings.Repeat("}", 40))); err == nil {
+	if err := g.addRowObject(0, []byte(strings.Repeat(`{"a":`, 40)+"1"+strings.Repeat("}", 40))); err == nil {
 		t.Error("an event of 40 objects in each other is taken")
 	}
 }

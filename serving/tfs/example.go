@@ -42,7 +42,7 @@ func fromExamples(d *serving.Description, rows []map[string]any, context map[str
 		}
 		shared[name] = text
 	}
-	if err := g.share(shared, grow); err != nil {
+	if err := g.addContextToRows(shared, grow); err != nil {
 		return nil, err
 	}
 	return g.inputs()
@@ -52,11 +52,11 @@ func fromExamples(d *serving.Description, rows []map[string]any, context map[str
 func featureText(name string, v any, list bool) (json.RawMessage, error) {
 	text, err := json.Marshal(v)
 	if err != nil {
-		return nil, fmt.Errorf("feature %s: %w", strconv.Quote(shorten(name)), err)
+		return nil, fmt.Errorf("feature %s: %w", strconv.Quote(truncateForError(name)), err)
 	}
 	if list {
 		if words, ok := v.([]string); ok && slices.ContainsFunc(words, func(w string) bool { return !utf8.ValidString(w) }) {
-			return nil, tidemill.Invalid("feature %s has bytes that are not valid text", "lists hold text in UTF-8", strconv.Quote(shorten(name)))
+			return nil, tidemill.Invalid("feature %s has bytes that are not valid text", "lists hold text in UTF-8", strconv.Quote(truncateForError(name)))
 		}
 		return text, nil
 	}
@@ -78,5 +78,5 @@ func featureText(name string, v any, list bool) (json.RawMessage, error) {
 		}
 		return text[1 : len(text)-1], nil
 	}
-	return nil, tidemill.Invalid("feature %s has %d values", "the column takes one value per row", strconv.Quote(shorten(name)), n)
+	return nil, tidemill.Invalid("feature %s has %d values", "the column takes one value per row", strconv.Quote(truncateForError(name)), n)
 }

@@ -22,18 +22,18 @@ import (
 	pb "github.com/tidemill/tidemill/serving/tfs/tfspb"
 )
 
-// edge adapts a serving.Server to the protocol.
-type edge struct{ s *serving.Server }
+// adapter adapts a serving.Server to the protocol.
+type adapter struct{ s *serving.Server }
 
 // New returns the protocol for a server.
 func New(s *serving.Server) serving.Protocol {
-	e := &edge{s}
+	e := &adapter{s}
 	p := serving.Protocol{Routes: e.routes(), Methods: serving.Methods(&pb.PredictionService_ServiceDesc, serving.Predict)}
 	p.Methods["/tensorflow.serving.PredictionService/GetModelMetadata"] = serving.Consult
 	maps.Copy(p.Methods, serving.Methods(&pb.ModelService_ServiceDesc, serving.Describe))
 	p.Register = func(g *grpc.Server) {
-		g.RegisterService(rpc.Counted(&pb.PredictionService_ServiceDesc), &predictionService{s: s})
-		g.RegisterService(rpc.Counted(&pb.ModelService_ServiceDesc), &modelService{s: s})
+		g.RegisterService(rpc.MeteredService(&pb.PredictionService_ServiceDesc), &predictionService{s: s})
+		g.RegisterService(rpc.MeteredService(&pb.ModelService_ServiceDesc), &modelService{s: s})
 	}
 	return p
 }
@@ -54,7 +54,7 @@ func requestedVersion(m *pb.ModelSpec) (model, version string, err error) {
 	case *pb.ModelSpec_Version:
 		version = strconv.FormatInt(v.Version.GetValue(), 10)
 	case *pb.ModelSpec_VersionLabel:
-		version, err = labelled(v.VersionLabel)
+		version, err = versionNameForLabel(v.VersionLabel)
 	}
 	return m.GetName(), version, err
 }
@@ -148,42 +148,42 @@ func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) 
 }
 
 // fromTensor reads the elements of a tensor. It keeps the message's slices.
-func fromTensor(t *pb.TensorProto) *values {
-	v := &values{number: int32(t.GetDtype()), raw: t.GetTensorContent(), text: t.GetStringVal()}
+func fromTensor(t *pb.TensorProto) *tensorValues {
+	v := &tensorValues{number: int32(t.GetDtype()), raw: t.GetTensorContent(), text: t.GetStringVal()}
 	for _, d := range t.GetTensorShape().GetDim() {
 		v.shape = append(v.shape, d.GetSize())
 	}
 	switch t.GetDtype() {
 	case pb.DataType_DT_FLOAT:
-		v.bits = bits(t.GetFloatVal(), floatBits)
+		v.bits = convertElements(t.GetFloatVal(), floatBits)
 	case pb.DataType_DT_DOUBLE:
-		v.bits = bits(t.GetDoubleVal(), doubleBits)
+		v.bits = convertElements(t.GetDoubleVal(), doubleBits)
 	case pb.DataType_DT_INT64:
-		v.bits = bits(t.GetInt64Val(), longBits)
+		v.bits = convertElements(t.GetInt64Val(), longBits)
 	case pb.DataType_DT_BOOL:
-		v.bits = bits(t.GetBoolVal(), boolBits)
+		v.bits = convertElements(t.GetBoolVal(), boolBits)
 	case pb.DataType_DT_UINT32:
-		v.bits = bits(t.GetUint32Val(), func(x uint32) uint64 { return uint64(x) })
+		v.bits = convertElements(t.GetUint32Val(), func(x uint32) uint64 { return uint64(x) })
 	case pb.DataType_DT_UINT64:
 		v.bits = t.GetUint64Val()
 	case pb.DataType_DT_HALF, pb.DataType_DT_BFLOAT16:
-		v.bits, v.wide = narrow(t.GetHalfVal(), 0, math.MaxUint16)
+		v.bits, v.wide = narrowInt32s(t.GetHalfVal(), 0, math.MaxUint16)
 	case pb.DataType_DT_INT8:
-		v.bits, v.wide = narrow(t.GetIntVal(), math.MinInt8, math.MaxInt8)
+		v.bits, v.wide = narrowInt32s(t.GetIntVal(), math.MinInt8, math.MaxInt8)
 	case pb.DataType_DT_INT16:
-		v.bits, v.wide = narrow(t.GetIntVal(), math.MinInt16, math.MaxInt16)
+		v.bits, v.wide = narrowInt32s(t.GetIntVal(), math.MinInt16, math.MaxInt16)
 	case pb.DataType_DT_UINT8:
-		v.bits, v.wide = narrow(t.GetIntVal(), 0, math.MaxUint8)
+		v.bits, v.wide = narrowInt32s(t.GetIntVal(), 0, math.MaxUint8)
 	case pb.DataType_DT_UINT16:
-		v.bits, v.wide = narrow(t.GetIntVal(), 0, math.MaxUint16)
+		v.bits, v.wide = narrowInt32s(t.GetIntVal(), 0, math.MaxUint16)
 	case pb.DataType_DT_INT32:
-		v.bits = bits(t.GetIntVal(), intBits)
+		v.bits = convertElements(t.GetIntVal(), intBits)
 	}
 	return v
 }
 
 func (p *predictionService) Classify(ctx context.Context, in *pb.ClassificationRequest) (*pb.ClassificationResponse, error) {
-	d, a, err := p.answer(ctx, in.GetModelSpec(), "classify", nil, examples(in.GetInput()))
+	d, a, err := p.answer(ctx, in.GetModelSpec(), "classify", nil, exampleInputBuilder(in.GetInput()))
 	if err != nil {
 		return nil, err
 	}
@@ -194,7 +194,7 @@ func classifications(d *serving.Description, a *serving.Answer) *pb.Classificati
 	r := &pb.ClassificationResult{}
 	for i := range a.Rows {
 		row := &pb.Classifications{}
-		for k, score := range classesOf(a, i) {
+		for k, score := range classScores(a, i) {
 			row.Classes = append(row.Classes, &pb.Class{Label: d.Classes[k], Score: score})
 		}
 		r.Classifications = append(r.Classifications, row)
@@ -203,7 +203,7 @@ func classifications(d *serving.Description, a *serving.Answer) *pb.Classificati
 }
 
 func (p *predictionService) Regress(ctx context.Context, in *pb.RegressionRequest) (*pb.RegressionResponse, error) {
-	d, a, err := p.answer(ctx, in.GetModelSpec(), "regress", nil, examples(in.GetInput()))
+	d, a, err := p.answer(ctx, in.GetModelSpec(), "regress", nil, exampleInputBuilder(in.GetInput()))
 	if err != nil {
 		return nil, err
 	}
@@ -242,15 +242,15 @@ func (p *predictionService) MultiInference(ctx context.Context, in *pb.MultiInfe
 			}
 			resp.Results = append(resp.Results, &pb.InferenceResult{ModelSpec: r.GetModelSpec(), Result: &pb.InferenceResult_RegressionResult{RegressionResult: r.GetResult()}})
 		default:
-			return nil, tidemill.Invalid("method %s", "tensorflow/serving/classify or tensorflow/serving/regress", strconv.Quote(shorten(task.GetMethodName())))
+			return nil, tidemill.Invalid("method %s", "tensorflow/serving/classify or tensorflow/serving/regress", strconv.Quote(truncateForError(task.GetMethodName())))
 		}
 	}
 	return resp, nil
 }
 
-// examples returns a function that converts the features of examples to input columns. A feature that an example lacks
+// exampleInputBuilder returns a function that converts the features of examples to input columns. A feature that an example lacks
 // is a missing value.
-func examples(in *pb.Input) func(*serving.Description, func(int64) error) ([]serving.Input, error) {
+func exampleInputBuilder(in *pb.Input) func(*serving.Description, func(int64) error) ([]serving.Input, error) {
 	return func(d *serving.Description, grow func(int64) error) ([]serving.Input, error) {
 		list := in.GetExampleList().GetExamples()
 		var shared map[string]*pb.Feature
@@ -283,7 +283,7 @@ func fromFeatures(features map[string]*pb.Feature) (map[string]any, error) {
 	for name, f := range features {
 		v, err := fromFeature(f)
 		if err != nil {
-			return nil, fmt.Errorf("feature %s: %w", strconv.Quote(shorten(name)), err)
+			return nil, fmt.Errorf("feature %s: %w", strconv.Quote(truncateForError(name)), err)
 		}
 		all[name] = v
 	}
@@ -320,7 +320,7 @@ func (p *predictionService) GetModelMetadata(ctx context.Context, in *pb.GetMode
 	}
 	for _, name := range in.GetMetadataField() {
 		if name != field {
-			return nil, tidemill.Invalid("metadata_field %s", "ask for signature_def", strconv.Quote(shorten(name)))
+			return nil, tidemill.Invalid("metadata_field %s", "ask for signature_def", strconv.Quote(truncateForError(name)))
 		}
 	}
 	model, version, err := requestedVersion(in.GetModelSpec())
@@ -365,7 +365,7 @@ func (m *modelService) GetModelStatus(ctx context.Context, in *pb.GetModelStatus
 		return nil, err
 	}
 	resp := &pb.GetModelStatusResponse{}
-	for _, n := range versionsOf(d, version) {
+	for _, n := range versionsForStatus(d, version) {
 		resp.ModelVersionStatus = append(resp.ModelVersionStatus, &pb.ModelVersionStatus{Version: n, State: pb.ModelVersionStatus_AVAILABLE, Status: &pb.StatusProto{}})
 	}
 	return resp, nil

@@ -42,11 +42,11 @@ func parse(data []byte, rows int) (*body, error) {
 		case "signature_name":
 			b.signature, err = r.Text()
 		case "instances":
-			b.instances, err = elements(&r, rows)
+			b.instances, err = readArrayElements(&r, rows)
 		case "inputs":
 			b.inputs, err = r.Skip()
 		case "examples":
-			b.examples, err = elements(&r, rows)
+			b.examples, err = readArrayElements(&r, rows)
 		case "quantiles", predict.StaleOutput:
 			err = b.readOutputs(&r, key)
 		case "context":
@@ -57,7 +57,7 @@ func parse(data []byte, rows int) (*body, error) {
 		return err
 	})
 	if err != nil {
-		return nil, tidemill.Invalid("the body is not a valid JSON prediction request: %s", `send {"instances": [{"COLUMN": VALUE, …}, …]}`, shorten(err.Error()))
+		return nil, tidemill.Invalid("the body is not a valid JSON prediction request: %s", `send {"instances": [{"COLUMN": VALUE, …}, …]}`, truncateForError(err.Error()))
 	}
 	if r.End() != nil {
 		return nil, tidemill.Invalid("the body has extra data after its JSON", "")
@@ -69,8 +69,8 @@ func tooMany(rows int) error {
 	return tidemill.Invalid("more than %d rows", "send smaller batches, or raise serve.max_batch of the job", rows)
 }
 
-// elements returns the JSON text of each element of an array. It fails if their number exceeds the given maximum.
-func elements(r *jsonread.Reader, most int) ([]json.RawMessage, error) {
+// readArrayElements returns the JSON text of each element of an array. It fails if their number exceeds the given maximum.
+func readArrayElements(r *jsonread.Reader, most int) ([]json.RawMessage, error) {
 	all := []json.RawMessage{}
 	err := r.Array(func(i int) error {
 		if i >= most {
@@ -83,9 +83,9 @@ func elements(r *jsonread.Reader, most int) ([]json.RawMessage, error) {
 	return all, err
 }
 
-// grid collects row values by column. It stores values only for the model's columns, and just the names of other
+// columnCollector collects row values by column. It stores values only for the model's columns, and just the names of other
 // columns, so that a small request cannot take much memory.
-type grid struct {
+type columnCollector struct {
 	d         *serving.Description
 	rows      int
 	at        map[string]int // column index, by each spelling of its name seen so far
@@ -97,9 +97,9 @@ type grid struct {
 	given     []int               // number of rows with a value, for each name after the model's columns
 }
 
-func newGrid(d *serving.Description, rows int) *grid {
+func newGrid(d *serving.Description, rows int) *columnCollector {
 	takes := d.Takes()
-	g := &grid{d: d, rows: rows, at: make(map[string]int, len(takes))}
+	g := &columnCollector{d: d, rows: rows, at: make(map[string]int, len(takes))}
 	for i, f := range takes {
 		g.at[f.Name] = i
 		g.names = append(g.names, f.Name)
@@ -117,8 +117,8 @@ func manyNames() error {
 	return tidemill.Invalid("the request has more than %d columns", "send only the model's columns", maxNames)
 }
 
-// place returns the index of the column that a name refers to.
-func (g *grid) place(name string) (at int, ok bool) {
+// columnIndex returns the index of the column that a name refers to.
+func (g *columnCollector) columnIndex(name string) (at int, ok bool) {
 	if at, ok = g.at[name]; !ok {
 		if at, ok = g.at[g.d.Column(name)]; ok && len(g.at) < maxNames {
 			g.at[name] = at
@@ -129,8 +129,8 @@ func (g *grid) place(name string) (at int, ok bool) {
 }
 
 // set stores the value of the named column in a row.
-func (g *grid) set(row int, name string, v json.RawMessage) error {
-	at, ok := g.place(name)
+func (g *columnCollector) set(row int, name string, v json.RawMessage) error {
+	at, ok := g.columnIndex(name)
 	switch {
 	case !ok && len(g.names) >= maxNames:
 		return manyNames()
@@ -140,27 +140,29 @@ func (g *grid) set(row int, name string, v json.RawMessage) error {
 		g.names, g.given = append(g.names, name), append(g.given, 0)
 		fallthrough
 	case at >= len(g.values):
-		if !empty(v) {
+		if !isJSONEmpty(v) {
 			g.given[at-len(g.values)]++
 		}
 		return nil
 	case g.values[at] == nil:
 		g.values[at] = make([]json.RawMessage, g.rows)
 	case g.respelled && g.values[at][row] != nil:
-		return tidemill.Invalid("row %d has column %s twice", "give it once", row, strconv.Quote(shorten(g.names[at])))
+		return tidemill.Invalid("row %d has column %s twice", "give it once", row, strconv.Quote(truncateForError(g.names[at])))
 	}
 	g.values[at][row] = v
 	return nil
 }
 
-// object stores the values of a row. Members of nested objects become columns such as user.plan, as they do in topics,
+// addRowObject stores the values of a row. Members of nested objects become columns such as user.plan, as they do in topics,
 // so an event can be sent unchanged as a request.
-func (g *grid) object(row int, text []byte) error { return g.members(row, "", text, 0) }
+func (g *columnCollector) addRowObject(row int, text []byte) error {
+	return g.addObjectMembers(row, "", text, 0)
+}
 
 // maxDepth is the maximum nesting depth of objects in a row, the same as for input files.
 const maxDepth = 32
 
-func (g *grid) members(row int, within string, text []byte, depth int) error {
+func (g *columnCollector) addObjectMembers(row int, within string, text []byte, depth int) error {
 	r := jsonread.New(text)
 	return r.Object(func(key string) error {
 		v, err := r.Skip()
@@ -168,19 +170,19 @@ func (g *grid) members(row int, within string, text []byte, depth int) error {
 			return err
 		}
 		name := within + key
-		if _, own := g.at[name]; own || !object(v) || isBase64(v) {
+		if _, own := g.at[name]; own || !isJSONObject(v) || isBase64(v) {
 			return g.set(row, name, v)
 		}
 		if depth == maxDepth {
 			return tidemill.Invalid("objects are nested more than %d deep", "send the columns of the model", maxDepth)
 		}
-		return g.members(row, name+".", v, depth+1)
+		return g.addObjectMembers(row, name+".", v, depth+1)
 	})
 }
 
 // inputs returns one input for each column name. A value that a row lacks is missing, whether or not other rows have
 // it. Package serving rejects a request that has none of the model's columns.
-func (g *grid) inputs() ([]serving.Input, error) {
+func (g *columnCollector) inputs() ([]serving.Input, error) {
 	var inputs []serving.Input
 	some := slices.ContainsFunc(g.values, func(v []json.RawMessage) bool { return v != nil })
 	for at, name := range g.names {
@@ -200,7 +202,7 @@ func (g *grid) inputs() ([]serving.Input, error) {
 				g.values[at][i] = json.RawMessage("null")
 			}
 		}
-		in, err := column(name, g.values[at], g.lists[at])
+		in, err := buildInput(name, g.values[at], g.lists[at])
 		if err != nil {
 			return nil, err
 		}
@@ -222,9 +224,9 @@ func readObject(text []byte) (map[string]json.RawMessage, error) {
 	})
 }
 
-func elementsOf(text []byte, most int) ([]json.RawMessage, error) {
+func parseArrayElements(text []byte, most int) ([]json.RawMessage, error) {
 	r := jsonread.New(text)
-	return elements(&r, most)
+	return readArrayElements(&r, most)
 }
 
 // predictInputs returns the inputs of a predict request, and reports whether the request uses the row format.
@@ -233,15 +235,15 @@ func (b *body) predictInputs(d *serving.Description) (inputs []serving.Input, ro
 	case b.instances != nil && b.inputs != nil:
 		return nil, false, tidemill.Invalid("the request has instances and inputs", "send one of them")
 	case b.inputs != nil:
-		inputs, err = b.columns(d)
+		inputs, err = b.columnarInputs(d)
 		return inputs, false, err
 	case len(b.instances) == 0:
 		return nil, false, tidemill.Invalid("the request has no instances", `send {"instances": [{"COLUMN": VALUE, …}, …]}`)
 	}
 	g := newGrid(d, len(b.instances))
 	for i, row := range b.instances {
-		if object(row) && !isBase64(row) {
-			if err := g.object(i, row); err != nil {
+		if isJSONObject(row) && !isBase64(row) {
+			if err := g.addRowObject(i, row); err != nil {
 				return nil, true, err
 			}
 			continue
@@ -265,7 +267,7 @@ func (b *body) exampleInputs(d *serving.Description, grow func(int64) error) ([]
 	}
 	g := newGrid(d, len(b.examples))
 	for i, e := range b.examples {
-		if err := g.object(i, e); err != nil {
+		if err := g.addRowObject(i, e); err != nil {
 			return nil, err
 		}
 	}
@@ -274,20 +276,20 @@ func (b *body) exampleInputs(d *serving.Description, grow func(int64) error) ([]
 		if err != nil {
 			return nil, err
 		}
-		if err := g.share(shared, grow); err != nil {
+		if err := g.addContextToRows(shared, grow); err != nil {
 			return nil, err
 		}
 	}
 	return g.inputs()
 }
 
-// share adds the values of a request's "context" object to every row. No row may have its own value for these columns.
+// addContextToRows adds the values of a request's "context" object to every row. No row may have its own value for these columns.
 // The callback grow is called with the additional size.
-func (g *grid) share(context map[string]json.RawMessage, grow func(int64) error) error {
+func (g *columnCollector) addContextToRows(context map[string]json.RawMessage, grow func(int64) error) error {
 	for _, name := range slices.Sorted(maps.Keys(context)) {
-		at, ok := g.place(name)
+		at, ok := g.columnIndex(name)
 		if ok && (at >= len(g.values) || slices.ContainsFunc(g.values[at], func(v json.RawMessage) bool { return v != nil })) {
-			return tidemill.Invalid("an example has %s, and the context too", "give it once", strconv.Quote(shorten(name)))
+			return tidemill.Invalid("an example has %s, and the context too", "give it once", strconv.Quote(truncateForError(name)))
 		}
 		if ok {
 			if err := grow(int64(g.rows) * int64(len(context[name]))); err != nil {
@@ -303,10 +305,10 @@ func (g *grid) share(context map[string]json.RawMessage, grow func(int64) error)
 	return nil
 }
 
-// columns returns the inputs of a request in the columnar format.
-func (b *body) columns(d *serving.Description) ([]serving.Input, error) {
+// columnarInputs returns the inputs of a request in the columnar format.
+func (b *body) columnarInputs(d *serving.Description) ([]serving.Input, error) {
 	named := map[string]json.RawMessage{}
-	if object(b.inputs) {
+	if isJSONObject(b.inputs) {
 		var err error
 		if named, err = readObject(b.inputs); err != nil {
 			return nil, err
@@ -320,20 +322,20 @@ func (b *body) columns(d *serving.Description) ([]serving.Input, error) {
 	}
 	inputs, g := make([]serving.Input, 0, len(named)), newGrid(d, 0)
 	for name, text := range named {
-		if !list(text) {
-			return nil, tidemill.Invalid("input %s is not an array", "send a value for each row", strconv.Quote(shorten(name)))
+		if !isJSONArray(text) {
+			return nil, tidemill.Invalid("input %s is not an array", "send a value for each row", strconv.Quote(truncateForError(name)))
 		}
-		values, err := elementsOf(text, b.rows)
+		values, err := parseArrayElements(text, b.rows)
 		if err != nil {
-			return nil, fmt.Errorf("input %s: %w", strconv.Quote(shorten(name)), err)
+			return nil, fmt.Errorf("input %s: %w", strconv.Quote(truncateForError(name)), err)
 		}
-		at, ok := g.place(name)
+		at, ok := g.columnIndex(name)
 		if !ok {
 			// pass on the unknown name: package serving ignores it, or suggests the intended column
-			inputs = append(inputs, serving.Input{Name: name, Missing: len(values) - len(slices.DeleteFunc(values, empty))})
+			inputs = append(inputs, serving.Input{Name: name, Missing: len(values) - len(slices.DeleteFunc(values, isJSONEmpty))})
 			continue
 		}
-		in, err := column(name, values, g.lists[at])
+		in, err := buildInput(name, values, g.lists[at])
 		if err != nil {
 			return nil, err
 		}
@@ -347,14 +349,14 @@ func listColumn(in serving.Input, values []json.RawMessage) (serving.Input, erro
 	width := 0
 	in.JSON = []byte{'['}
 	for i, v := range values {
-		if list(v) {
-			elements, err := elementsOf(v, maxWidth)
+		if isJSONArray(v) {
+			elements, err := parseArrayElements(v, maxWidth)
 			if err != nil {
-				return in, tidemill.Invalid("input %s: row %d has more than %d elements", "", strconv.Quote(shorten(in.Name)), i, maxWidth)
+				return in, tidemill.Invalid("input %s: row %d has more than %d elements", "", strconv.Quote(truncateForError(in.Name)), i, maxWidth)
 			}
 			width = max(width, len(elements))
-		} else if !null(v) {
-			return in, tidemill.Invalid("input %s: row %d is not a list", "write an array, or null", strconv.Quote(shorten(in.Name)), i)
+		} else if !isJSONNull(v) {
+			return in, tidemill.Invalid("input %s: row %d is not a list", "write an array, or null", strconv.Quote(truncateForError(in.Name)), i)
 		}
 		if i > 0 {
 			in.JSON = append(in.JSON, ',')
@@ -365,30 +367,30 @@ func listColumn(in serving.Input, values []json.RawMessage) (serving.Input, erro
 	return in, nil
 }
 
-// column builds an input from one value per row. Unless the column holds lists, a client may write [x] for x.
-func column(name string, values []json.RawMessage, ofLists bool) (serving.Input, error) {
+// buildInput builds an input from one value per row. Unless the column holds lists, a client may write [x] for x.
+func buildInput(name string, values []json.RawMessage, ofLists bool) (serving.Input, error) {
 	in := serving.Input{Name: name, Shape: []int64{int64(len(values))}}
 	if ofLists {
 		return listColumn(in, values)
 	}
-	encoded := slices.ContainsFunc(values, func(v json.RawMessage) bool { return object(v) })
+	encoded := slices.ContainsFunc(values, func(v json.RawMessage) bool { return isJSONObject(v) })
 	if encoded {
-		return binaries(in, values)
+		return buildBytesInput(in, values)
 	}
 	width, lists := 0, false
 	for i, v := range values {
-		if !list(v) {
-			if lists && !null(v) {
-				return in, tidemill.Invalid("input %s: row %d is not an array, but other rows are", "", strconv.Quote(shorten(name)), i)
+		if !isJSONArray(v) {
+			if lists && !isJSONNull(v) {
+				return in, tidemill.Invalid("input %s: row %d is not an array, but other rows are", "", strconv.Quote(truncateForError(name)), i)
 			}
 			continue
 		}
-		elements, err := elementsOf(v, maxWidth)
+		elements, err := parseArrayElements(v, maxWidth)
 		if err != nil {
-			return in, tidemill.Invalid("input %s: row %d has more than %d elements", "", strconv.Quote(shorten(name)), i, maxWidth)
+			return in, tidemill.Invalid("input %s: row %d has more than %d elements", "", strconv.Quote(truncateForError(name)), i, maxWidth)
 		}
-		if !lists && i > 0 && !null(values[i-1]) || lists && len(elements) != width {
-			return in, tidemill.Invalid("input %s: row %d has %d elements, but other rows have a different number", "send rows of one shape together", strconv.Quote(shorten(name)), i, len(elements))
+		if !lists && i > 0 && !isJSONNull(values[i-1]) || lists && len(elements) != width {
+			return in, tidemill.Invalid("input %s: row %d has %d elements, but other rows have a different number", "send rows of one shape together", strconv.Quote(truncateForError(name)), i, len(elements))
 		}
 		width, lists = len(elements), true
 	}
@@ -400,7 +402,7 @@ func column(name string, values []json.RawMessage, ofLists bool) (serving.Input,
 		if i > 0 {
 			in.JSON = append(in.JSON, ',')
 		}
-		if v = bytes.TrimSpace(v); lists && width == 1 && list(v) {
+		if v = bytes.TrimSpace(v); lists && width == 1 && isJSONArray(v) {
 			v = v[1 : len(v)-1] // unwrap [x] to x
 		}
 		in.JSON = append(in.JSON, v...)
@@ -409,26 +411,26 @@ func column(name string, values []json.RawMessage, ofLists bool) (serving.Input,
 	return in, nil
 }
 
-// binaries builds a BYTES input from values that are {"b64": "…"}, strings or null.
-func binaries(in serving.Input, values []json.RawMessage) (serving.Input, error) {
+// buildBytesInput builds a BYTES input from values that are {"b64": "…"}, strings or null.
+func buildBytesInput(in serving.Input, values []json.RawMessage) (serving.Input, error) {
 	in.Datatype, in.Raw = "BYTES", []byte{}
 	var missing []string
 	for i, v := range values {
 		var text []byte
-		if null(v) {
+		if isJSONNull(v) {
 			missing = append(missing, strconv.Itoa(i))
-		} else if object(v) {
+		} else if isJSONObject(v) {
 			coded, err := readObject(v)
 			if err != nil || len(coded) != 1 || coded["b64"] == nil {
-				return in, tidemill.Invalid("input %s: row %d is an object other than {\"b64\": …}", "", strconv.Quote(shorten(in.Name)), i)
+				return in, tidemill.Invalid("input %s: row %d is an object other than {\"b64\": …}", "", strconv.Quote(truncateForError(in.Name)), i)
 			}
-			if json.Unmarshal(coded["b64"], &text) != nil || null(coded["b64"]) { // encoding/json decodes base64 into a []byte
-				return in, tidemill.Invalid("input %s: row %d is not valid base64", "", strconv.Quote(shorten(in.Name)), i)
+			if json.Unmarshal(coded["b64"], &text) != nil || isJSONNull(coded["b64"]) { // encoding/json decodes base64 into a []byte
+				return in, tidemill.Invalid("input %s: row %d is not valid base64", "", strconv.Quote(truncateForError(in.Name)), i)
 			}
 		} else {
 			var plain *string
 			if json.Unmarshal(v, &plain) != nil || plain == nil {
-				return in, tidemill.Invalid("input %s: row %d is neither text nor {\"b64\": …}", "", strconv.Quote(shorten(in.Name)), i)
+				return in, tidemill.Invalid("input %s: row %d is neither text nor {\"b64\": …}", "", strconv.Quote(truncateForError(in.Name)), i)
 			}
 			text = []byte(*plain)
 		}
@@ -439,19 +441,21 @@ func binaries(in serving.Input, values []json.RawMessage) (serving.Input, error)
 	return in, nil
 }
 
-func first(v []byte) byte {
+func firstNonSpaceByte(v []byte) byte {
 	if v = bytes.TrimSpace(v); len(v) > 0 {
 		return v[0]
 	}
 	return 0
 }
 
-func object(v []byte) bool { return first(v) == '{' }
-func list(v []byte) bool   { return first(v) == '[' }
-func null(v []byte) bool   { c := first(v); return c == 'n' || c == 'N' } // NaN is treated like null
+func isJSONObject(v []byte) bool { return firstNonSpaceByte(v) == '{' }
+func isJSONArray(v []byte) bool  { return firstNonSpaceByte(v) == '[' }
+func isJSONNull(v []byte) bool   { c := firstNonSpaceByte(v); return c == 'n' || c == 'N' } // NaN is treated like null
 
-// empty reports whether a value is null, an empty text or an empty list.
-func empty(v json.RawMessage) bool { return null(v) || string(v) == `""` || string(v) == "[]" }
+// isJSONEmpty reports whether a value is null, an empty text or an empty list.
+func isJSONEmpty(v json.RawMessage) bool {
+	return isJSONNull(v) || string(v) == `""` || string(v) == "[]"
+}
 
 // isBase64 reports whether an object encodes bytes, that is, whether "b64" is its only key.
 func isBase64(v []byte) bool {
@@ -468,8 +472,8 @@ func isBase64(v []byte) bool {
 	return err == nil && coded
 }
 
-// predictions encodes an answer as a JSON array with one value per row.
-func predictions(a *serving.Answer) json.RawMessage {
+// encodePredictions encodes an answer as a JSON array with one value per row.
+func encodePredictions(a *serving.Answer) json.RawMessage {
 	b := []byte{'['}
 	for i := range a.Rows {
 		if i > 0 {
@@ -477,11 +481,11 @@ func predictions(a *serving.Answer) json.RawMessage {
 		}
 		row := a.Values[i*a.Outputs : (i+1)*a.Outputs]
 		if a.Offset != 0 {
-			b = number(b, a.Offset+float64(row[0]))
+			b = appendNumber(b, a.Offset+float64(row[0]))
 			continue
 		}
 		if a.Outputs == 1 {
-			b = number(b, row[0])
+			b = appendNumber(b, row[0])
 			continue
 		}
 		b = append(b, '[')
@@ -489,15 +493,15 @@ func predictions(a *serving.Answer) json.RawMessage {
 			if k > 0 {
 				b = append(b, ',')
 			}
-			b = number(b, x)
+			b = appendNumber(b, x)
 		}
 		b = append(b, ']')
 	}
 	return append(b, ']')
 }
 
-// number appends the shortest text that parses back to x, which must be finite.
-func number[T float32 | float64](b []byte, x T) []byte {
+// appendNumber appends the shortest text that parses back to x, which must be finite.
+func appendNumber[T float32 | float64](b []byte, x T) []byte {
 	text, err := json.Marshal(x)
 	if err != nil {
 		panic(fmt.Sprintf("a prediction is not finite: %v", x))

@@ -22,7 +22,7 @@ func namedOutputs(filter []string) (names []string, err error) {
 	}
 	for i, name := range filter {
 		if name != serving.OutputName && !predict.IsOutput(name) || slices.Contains(filter[:i], name) {
-			return nil, tidemill.Invalid("output_filter %s", "name each output once; the main output is called prediction, and others are stale, tail, alert, why, or such as quantile_0.9", strconv.Quote(shorten(name)))
+			return nil, tidemill.Invalid("output_filter %s", "name each output once; the main output is called prediction, and others are stale, tail, alert, why, or such as quantile_0.9", strconv.Quote(truncateForError(name)))
 		}
 		if name != serving.OutputName {
 			names = append(names, name)
@@ -62,7 +62,7 @@ func (b *body) outputs() (names []string, err error) {
 // otherwise as an object of columns.
 func withOutputs(a *serving.Answer, byRow bool) (any, error) {
 	var values []json.RawMessage
-	if err := json.Unmarshal(predictions(a), &values); err != nil {
+	if err := json.Unmarshal(encodePredictions(a), &values); err != nil {
 		return nil, err
 	}
 	columns := map[string][]json.RawMessage{serving.OutputName: values}

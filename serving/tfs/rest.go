@@ -15,37 +15,37 @@ import (
 const protocolREST, protocolGRPC = "tfs-http", "tfs-grpc"
 
 // routes returns the REST routes for a model, for a version number and for a label.
-func (e *edge) routes() []serving.Route {
+func (e *adapter) routes() []serving.Route {
 	var all []serving.Route
 	for _, of := range []string{"/v1/models/{model}", "/v1/models/{model}/versions/{version}", "/v1/models/{model}/labels/{label}"} {
 		all = append(all,
 			serving.Route{Method: http.MethodPost, Path: of + ":{verb}", Verb: serving.Predict, Handle: e.predict},
 			serving.Route{Method: http.MethodGet, Path: of, Verb: serving.Describe, Handle: func(w http.ResponseWriter, r *http.Request) {
-				e.get(w, r, (*caller).status)
+				e.handleGet(w, r, (*restTarget).status)
 			}},
 			serving.Route{Method: http.MethodGet, Path: of + "/metadata", Verb: serving.Consult, Handle: func(w http.ResponseWriter, r *http.Request) {
-				e.get(w, r, (*caller).metadata)
+				e.handleGet(w, r, (*restTarget).metadata)
 			}},
 		)
 	}
 	return all
 }
 
-func (e *edge) predict(w http.ResponseWriter, r *http.Request) {
+func (e *adapter) predict(w http.ResponseWriter, r *http.Request) {
 	verb := strings.ToLower(r.PathValue("verb"))
 	if verb != "predict" && verb != "classify" && verb != "regress" {
 		serving.Refuse(w, tidemill.Invalid("%s of a model", "predict, classify or regress", serving.Quote(verb)))
 		return
 	}
-	e.get(w, r, func(c *caller, ctx context.Context) (any, error) { return c.answer(w, r.WithContext(ctx), verb) })
+	e.handleGet(w, r, func(c *restTarget, ctx context.Context) (any, error) { return c.answer(w, r.WithContext(ctx), verb) })
 }
 
-// get calls the given function for a REST request, and responds with its result.
-func (e *edge) get(w http.ResponseWriter, r *http.Request, do func(*caller, context.Context) (any, error)) {
-	c := &caller{s: e.s, model: r.PathValue("model"), version: r.PathValue("version")}
+// handleGet calls the given function for a REST request, and responds with its result.
+func (e *adapter) handleGet(w http.ResponseWriter, r *http.Request, do func(*restTarget, context.Context) (any, error)) {
+	c := &restTarget{s: e.s, model: r.PathValue("model"), version: r.PathValue("version")}
 	var err error
 	if label := r.PathValue("label"); label != "" {
-		c.version, err = labelled(label)
+		c.version, err = versionNameForLabel(label)
 	}
 	var v any
 	if err == nil {
@@ -58,14 +58,14 @@ func (e *edge) get(w http.ResponseWriter, r *http.Request, do func(*caller, cont
 	serving.Respond(w, http.StatusOK, v)
 }
 
-// caller identifies the model and version that a REST request addresses.
-type caller struct {
+// restTarget identifies the model and version that a REST request addresses.
+type restTarget struct {
 	s              *serving.Server
 	model, version string
 }
 
 // answer predicts, classifies or regresses.
-func (c *caller) answer(w http.ResponseWriter, r *http.Request, verb string) (answer any, err error) {
+func (c *restTarget) answer(w http.ResponseWriter, r *http.Request, verb string) (answer any, err error) {
 	made, start := false, time.Now() // the flag is set once Server.Call runs; from then on, Server.Call counts the request in the metrics
 	defer func() {
 		if err != nil && !made {
@@ -122,9 +122,9 @@ func (c *caller) answer(w http.ResponseWriter, r *http.Request, verb string) (an
 	}
 	switch {
 	case verb == "classify":
-		return map[string]any{"results": classified(d, a)}, nil
+		return map[string]any{"results": classScorePairs(d, a)}, nil
 	case verb == "regress":
-		return map[string]any{"results": predictions(a)}, nil
+		return map[string]any{"results": encodePredictions(a)}, nil
 	case a.Made != nil && rows:
 		all, err := withOutputs(a, true)
 		return map[string]any{"predictions": all}, err
@@ -132,16 +132,16 @@ func (c *caller) answer(w http.ResponseWriter, r *http.Request, verb string) (an
 		all, err := withOutputs(a, false)
 		return map[string]any{"outputs": all}, err
 	case rows:
-		return map[string]any{"predictions": predictions(a)}, nil
+		return map[string]any{"predictions": encodePredictions(a)}, nil
 	}
-	return map[string]any{"outputs": predictions(a)}, nil
+	return map[string]any{"outputs": encodePredictions(a)}, nil
 }
 
-// classified returns a list of [class, score] for each row.
-func classified(d *serving.Description, a *serving.Answer) [][][2]any {
+// classScorePairs returns a list of [class, score] for each row.
+func classScorePairs(d *serving.Description, a *serving.Answer) [][][2]any {
 	all := make([][][2]any, a.Rows)
 	for i := range all {
-		for k, score := range classesOf(a, i) {
+		for k, score := range classScores(a, i) {
 			all[i] = append(all[i], [2]any{d.Classes[k], score})
 		}
 	}
@@ -149,7 +149,7 @@ func classified(d *serving.Description, a *serving.Answer) [][][2]any {
 }
 
 // status returns the status of a model's versions in TensorFlow Serving's format, with KServe's fields added.
-func (c *caller) status(ctx context.Context) (any, error) {
+func (c *restTarget) status(ctx context.Context) (any, error) {
 	type reason struct {
 		Code    string `json:"error_code"`
 		Message string `json:"error_message"`
@@ -164,7 +164,7 @@ func (c *caller) status(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	var all []version
-	for _, n := range versionsOf(d, c.version) {
+	for _, n := range versionsForStatus(d, c.version) {
 		all = append(all, version{strconv.FormatInt(n, 10), "AVAILABLE", reason{Code: "OK"}})
 	}
 	return struct {
@@ -174,8 +174,8 @@ func (c *caller) status(ctx context.Context) (any, error) {
 	}{all, d.Model, !c.s.Leaving()}, nil
 }
 
-// versionsOf returns the versions that a status lists: the requested one, or else all loaded ones.
-func versionsOf(d *serving.Description, asked string) []int64 {
+// versionsForStatus returns the versions that a status lists: the requested one, or else all loaded ones.
+func versionsForStatus(d *serving.Description, asked string) []int64 {
 	if asked != "" {
 		return []int64{d.Version}
 	}
@@ -183,7 +183,7 @@ func versionsOf(d *serving.Description, asked string) []int64 {
 }
 
 // metadata describes a version by its signature.
-func (c *caller) metadata(ctx context.Context) (any, error) {
+func (c *restTarget) metadata(ctx context.Context) (any, error) {
 	d, err := c.s.Consult(ctx, c.model, c.version)
 	if err != nil {
 		return nil, err

@@ -40,8 +40,8 @@ func typeOf(datatype string) dtype {
 
 func typeName(datatype string) string { return typeOf(datatype).name }
 
-// values holds a tensor's elements as TensorFlow's clients send them: as raw bytes, or in the field for their type.
-type values struct {
+// tensorValues holds a tensor's elements as TensorFlow's clients send them: as raw bytes, or in the field for their type.
+type tensorValues struct {
 	number int32 // TensorFlow's number for the element type
 	shape  []int64
 	raw    []byte
@@ -55,7 +55,7 @@ const maxElements = 1 << 24
 
 // input converts a tensor to an input column. If the tensor has fewer elements than its shape, the last one is
 // repeated. grow is called with the size of the repeats, and may reject it.
-func (v *values) input(name string, grow func(int64) error) (serving.Input, error) {
+func (v *tensorValues) input(name string, grow func(int64) error) (serving.Input, error) {
 	in := serving.Input{Name: name, Shape: v.shape}
 	var t dtype
 	for _, known := range dtypes {
@@ -64,32 +64,32 @@ func (v *values) input(name string, grow func(int64) error) (serving.Input, erro
 		}
 	}
 	if t.name == "" {
-		return in, tidemill.Invalid("input %s has type %d", "numbers, strings and booleans are understood", strconv.Quote(shorten(name)), v.number)
+		return in, tidemill.Invalid("input %s has type %d", "numbers, strings and booleans are understood", strconv.Quote(truncateForError(name)), v.number)
 	}
 	in.Datatype = t.datatype
 	if len(v.shape) == 0 {
-		return in, tidemill.Invalid("input %s is a single value", "its shape is [rows] or [rows, 1]", strconv.Quote(shorten(name)))
+		return in, tidemill.Invalid("input %s is a single value", "its shape is [rows] or [rows, 1]", strconv.Quote(truncateForError(name)))
 	}
 	n := int64(1)
 	for _, d := range v.shape {
 		if d < 0 || d > maxElements || n*max(d, 1) > maxElements {
-			return in, tidemill.Invalid("input %s has shape %v", "at most 16,777,216 elements", strconv.Quote(shorten(name)), v.shape)
+			return in, tidemill.Invalid("input %s has shape %v", "at most 16,777,216 elements", strconv.Quote(truncateForError(name)), v.shape)
 		}
 		n *= d
 	}
 	if v.wide {
-		return in, tidemill.Invalid("input %s has an element that is not a valid %s", "", strconv.Quote(shorten(name)), t.name)
+		return in, tidemill.Invalid("input %s has an element that is not a valid %s", "", strconv.Quote(truncateForError(name)), t.name)
 	}
 	if len(v.raw) > 0 && t.size > 0 {
 		if len(v.bits) > 0 {
-			return in, tidemill.Invalid("input %s has tensor_content and typed elements", "send one of them", strconv.Quote(shorten(name)))
+			return in, tidemill.Invalid("input %s has tensor_content and typed elements", "send one of them", strconv.Quote(truncateForError(name)))
 		}
 		in.Raw = v.raw
 		return in, nil
 	}
 	got := int64(max(len(v.bits), len(v.text)))
 	if got > n || got == 0 && n > 0 {
-		return in, tidemill.Invalid("input %s has %d elements where its shape wants %d", "", strconv.Quote(shorten(name)), got, n)
+		return in, tidemill.Invalid("input %s has %d elements where its shape wants %d", "", strconv.Quote(truncateForError(name)), got, n)
 	}
 	if got < n {
 		size := int64(t.size)
@@ -97,7 +97,7 @@ func (v *values) input(name string, grow func(int64) error) (serving.Input, erro
 			size = 4 + int64(len(v.text[got-1]))
 		}
 		if err := grow((n - got) * size); err != nil {
-			return in, fmt.Errorf("input %s: %w", strconv.Quote(shorten(name)), err)
+			return in, fmt.Errorf("input %s: %w", strconv.Quote(truncateForError(name)), err)
 		}
 	}
 	in.Raw = make([]byte, 0, n*int64(max(t.size, 4)))
@@ -115,8 +115,8 @@ func (v *values) input(name string, grow func(int64) error) (serving.Input, erro
 	return in, nil
 }
 
-// bits converts the elements of a typed field with f.
-func bits[T any](elements []T, f func(T) uint64) []uint64 {
+// convertElements converts the elements of a typed field with f.
+func convertElements[T any](elements []T, f func(T) uint64) []uint64 {
 	out := make([]uint64, len(elements))
 	for i, x := range elements {
 		out[i] = f(x)
@@ -124,13 +124,13 @@ func bits[T any](elements []T, f func(T) uint64) []uint64 {
 	return out
 }
 
-// narrow converts the elements of an int32 field that carries a narrower type. wide reports whether an element is
+// narrowInt32s converts the elements of an int32 field that carries a narrower type. wide reports whether an element is
 // outside [lo, hi].
-func narrow(elements []int32, lo, hi int32) (out []uint64, wide bool) {
+func narrowInt32s(elements []int32, lo, hi int32) (out []uint64, wide bool) {
 	for _, x := range elements {
 		wide = wide || x < lo || x > hi
 	}
-	return bits(elements, intBits), wide
+	return convertElements(elements, intBits), wide
 }
 
 func floatBits(x float32) uint64  { return uint64(math.Float32bits(x)) }

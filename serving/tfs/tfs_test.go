@@ -45,7 +45,7 @@ func start(t *testing.T, rows arrow.RecordBatch) (url string, conn *grpc.ClientC
 	if err := snapshot.WriteVersion(t.Context(), store, files); err != nil {
 		t.Fatal(err)
 	}
-	chain, err := registry.Champions(store, "m")
+	chain, err := registry.ChampionChain(store, "m")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -414,7 +414,7 @@ func TestGRPCRefuses(t *testing.T) {
 // A tensor may have fewer elements than its shape requires. The last element is then repeated.
 func TestShortTensors(t *testing.T) {
 	for _, n := range []int{1, 2, 5} {
-		v := &values{number: 1, shape: []int64{5}, bits: bits([]float32{1, 2, 3, 4, 5}[:n], floatBits)}
+		v := &tensorValues{number: 1, shape: []int64{5}, bits: convertElements([]float32{1, 2, 3, 4, 5}[:n], floatBits)}
 		in, err := v.input("x", anything)
 		if err != nil || in.Datatype != "FP32" || len(in.Raw) != 20 {
 			t.Fatalf("%v: %+v", err, in)

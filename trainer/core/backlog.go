@@ -22,16 +22,16 @@ type backlog struct {
 	usual  int64 // number of rows granted in the last complete snapshot interval
 }
 
-// position returns the sum of the offsets below which rows are granted.
-func (c *Core) position() (at int64) {
+// grantedOffsetSum returns the sum of the offsets below which rows are granted.
+func (c *Core) grantedOffsetSum() (at int64) {
 	for p := range c.parts {
 		at += c.parts[p].next
 	}
 	return at
 }
 
-// waiting returns the number of known rows that are not granted yet, and whether these are all that the stream has.
-func (c *Core) waiting() (rows int64, all bool) {
+// ungrantedRows returns the number of known rows that are not granted yet, and whether these are all that the stream has.
+func (c *Core) ungrantedRows() (rows int64, all bool) {
 	all = c.lanes() == 0 || c.log.caughtUp
 	if c.lanes() > 0 {
 		rows = c.log.queue.Rows()
@@ -46,7 +46,7 @@ func (c *Core) waiting() (rows int64, all bool) {
 
 // tickBacklog ends a snapshot interval.
 func (c *Core) tickBacklog() {
-	if b, at := &c.backlog, c.position(); b.tick > 0 {
+	if b, at := &c.backlog, c.grantedOffsetSum(); b.tick > 0 {
 		b.usual, b.tick = max(0, at-b.tick), at
 	}
 }
@@ -56,7 +56,7 @@ func (c *Core) watchBacklog() {
 	if !c.cfg.CutBacklogs {
 		return
 	}
-	b, at := &c.backlog, c.position()
+	b, at := &c.backlog, c.grantedOffsetSum()
 	if at < c.cfg.Existing || at == 0 { // Config.Proofs already has the cuts for the initial backlog
 		return
 	}
@@ -66,7 +66,7 @@ func (c *Core) watchBacklog() {
 	if b.active && b.end > 0 && at-c.rows >= b.end {
 		b.active, b.began = false, at
 	}
-	waiting, all := c.waiting()
+	waiting, all := c.ungrantedRows()
 	if !b.active && all {
 		b.began = at
 	}

@@ -30,7 +30,7 @@ func (j *liveJob) step(ev Event) {
 			j.step(Event{Kind: Assigned})
 		case TakeSnapshot:
 			j.cuts = append(j.cuts, e.Cut[0])
-			j.step(Event{Kind: Written, Number: e.Number, Member: "p", Written: &wire.Written{}})
+			j.step(Event{Kind: Written, Number: e.Number, Member: "p", Written: &wire.WrittenSnapshotPart{}})
 			j.step(Event{Kind: Committed, Number: e.Number})
 		}
 	}
@@ -42,7 +42,7 @@ func (j *liveJob) load(rows int64) (steps []int64) {
 	j.rows, j.cuts = j.rows+rows, nil
 	for at := int64(-1); at < j.rows; {
 		a := j.c.Assignment()
-		at = j.c.position()
+		at = j.c.grantedOffsetSum()
 		j.step(Event{Kind: ReportIn, Report: wire.Report{
 			Generation: a.Generation, Epoch: a.Partitions[0].Epoch, Routes: a.Routes(), Joined: true, Acked: at, Next: at,
 			Offers: []wire.Offer{{First: at, Step: 10, Count: (j.rows - at) / 10}}, AtEnd: true, End: j.rows,

@@ -26,10 +26,10 @@ type Core struct {
 	leaving map[string]bool // members that are alive but about to leave, whose work moves to others
 	psIDs   []string        // parameter servers that own shards
 	routes  uint64          // version of the shard map (Assignment.Routes) under which the workers have joined the job
-	plan    plan            // changes to make without a rewind
+	plan    plannedChanges  // changes to make without a rewind
 
-	parts     []part // state of each unit of work: first the lanes (shares of the merged log), then the directly read partitions; see order.Parts
-	log       merged
+	parts     []workUnit // state of each unit of work: first the lanes (shares of the merged log), then the directly read partitions; see order.PartMap
+	log       mergedLogState
 	partsOf   uint64 // the generation that Core.parts describes
 	round     int64  // next round to grant
 	rows      int64  // number of rows granted since the last cut
@@ -45,7 +45,7 @@ type Core struct {
 	paused    bool
 	resting   bool // no work is granted after the next cut
 	deposed   bool
-	deltas    deltas
+	deltas    deltaState
 	backlog   backlog
 	ending    string // terminal state to enter once a snapshot covers the cut Core.until; empty if no end was requested
 	until     tidemill.Cut
@@ -90,9 +90,9 @@ type Config struct {
 	OneNode bool
 }
 
-// part is the trainer's state of one unit of work that a worker owns. That is either a lane, which is a share of the
+// workUnit is the trainer's state of one unit of work that a worker owns. That is either a lane, which is a share of the
 // topic's merged partitions, or a partition that is read directly.
-type part struct {
+type workUnit struct {
 	owner  tidemill.Owner
 	joined bool  // the owner has fenced its predecessor
 	next   int64 // rows before this offset are granted
@@ -200,10 +200,10 @@ type Event struct {
 	Bad, Read  int64
 	NoExamples string // for Committed: the reason why a bounded job fails if it ends with this snapshot; empty if it succeeds
 	MaxBadRows tidemill.BadBudget
-	Written    *wire.Written // for Written: the server's result, which only the caller of Step uses
+	Written    *wire.WrittenSnapshotPart // for Written: the server's result, which only the caller of Step uses
 	Routes     uint64
 	Loads      []int64
-	Picks      order.Picks
+	Picks      order.EncodedOrder
 	Due        int64
 	CaughtUp   bool
 }
@@ -308,13 +308,13 @@ func (c *Core) Step(ev *Event) []Effect {
 		c.paused = c.asg.State == tidemill.JobPaused
 		c.rewind()
 	case Recovered:
-		c.recovered(ev)
+		c.handleRecovered(ev)
 	case Members:
-		c.members(ev)
+		c.handleMembers(ev)
 	case Assigned:
 		c.writing = false
 		if c.dirty {
-			c.write()
+			c.writeAssignment()
 		} else if c.phase == phaseAssigning {
 			c.phase = phaseRunning
 		}
@@ -330,15 +330,15 @@ func (c *Core) Step(ev *Event) []Effect {
 			c.depose()
 		}
 	case ReportIn:
-		c.report(&ev.Report)
+		c.handleReport(&ev.Report)
 	case Marked:
 		if c.bar != nil && c.bar.number == ev.Number {
 			c.bar.marked[ev.Member] = true
 		}
 	case Written:
-		c.written(ev)
+		c.handlePartWritten(ev)
 	case Committed:
-		c.committed(ev)
+		c.handleCommitted(ev)
 	case Lost:
 		if c.bar != nil && c.bar.number == ev.Number {
 			c.rewind()
@@ -356,7 +356,7 @@ func (c *Core) Step(ev *Event) []Effect {
 		if !c.paused {
 			c.paused, c.wanted = true, c.wanted || c.rows > 0
 			c.asg.State, c.asg.Reason = tidemill.JobPaused, ev.Reason
-			c.write()
+			c.writeAssignment()
 		}
 	case Resume:
 		c.resume(ev)
@@ -364,19 +364,19 @@ func (c *Core) Step(ev *Event) []Effect {
 		c.asg.Reason = ev.Reason
 		c.stop(ev.Final)
 	case Copied, Settled, Unmoved:
-		c.moved(ev)
+		c.handleMoveProgress(ev)
 	case Loaded:
-		c.loaded(ev)
+		c.handleShardLoads(ev)
 	case Rest:
 		c.resting, c.wanted = true, c.wanted || c.rows > 0
 	case Damaged:
-		c.damaged(ev.Number)
+		c.handleDamagedSnapshot(ev.Number)
 	case DeltaDue:
 		c.deltas.due = true
 	case DeltaFrozen, DeltaTaken, DeltaMissed:
 		c.deltaOver(ev)
 	case Ordered:
-		c.ordered(ev)
+		c.enqueueOrderedRows(ev)
 	case Grow:
 		c.plan.grow = append(c.plan.grow, ev.Origins...)
 	}
@@ -403,11 +403,11 @@ func (c *Core) rewind() {
 	c.phase = phaseFencing
 	c.bar, c.tail, c.sched, c.rows, c.wanted = nil, nil, nil, 0, false
 	c.plan.move, c.plan.inARow = nil, 0
-	c.deltas, c.backlog = deltas{due: c.deltas.due}, backlog{}
+	c.deltas, c.backlog = deltaState{due: c.deltas.due}, backlog{}
 	c.emit(Effect{Kind: AppendFence})
 }
 
-func (c *Core) recovered(ev *Event) {
+func (c *Core) handleRecovered(ev *Event) {
 	if c.phase != phaseFencing {
 		return
 	}
@@ -428,19 +428,19 @@ func (c *Core) recovered(ev *Event) {
 		c.asg.Lanes = order.FirstLanes(&c.asg)
 	}
 	c.beginLog()
-	c.deltas.begins(r.Snapshot, order.Start(&c.asg), c.asg.Cut)
+	c.deltas.setBaseSnapshot(r.Snapshot, order.Start(&c.asg), c.asg.Cut)
 	c.round = r.Round + 1
 	c.phase = phaseAssigning
 	// All shards are restored from the snapshot, so they can be placed anew at no cost.
 	c.asg.Shards = nil
-	c.asg.Partitions = make([]tidemill.Owner, min(len(c.asg.Partitions), c.count()))
-	c.place(true)
+	c.asg.Partitions = make([]tidemill.Owner, min(len(c.asg.Partitions), c.workUnitCount()))
+	c.assignOwners(true)
 }
 
-func (c *Core) members(ev *Event) {
-	was := c.servers()
+func (c *Core) handleMembers(ev *Event) {
+	was := c.targetServers()
 	c.all = roster{ev.Workers, ev.PS, ev.Profiles}
-	c.eligible()
+	c.setEligibleMembers()
 	c.leaving = ev.Leaving
 	c.plan.hold = false
 	switch c.phase {
@@ -457,14 +457,14 @@ func (c *Core) members(ev *Event) {
 			return
 		}
 	}
-	if !slices.Equal(was, c.servers()) {
-		c.retarget()
+	if !slices.Equal(was, c.targetServers()) {
+		c.planShardOwners()
 	}
-	c.place(false)
+	c.assignOwners(false)
 }
 
-// works reports whether a worker is alive, even if it is leaving.
-func (c *Core) works(id string) bool {
+// isWorkerAlive reports whether a worker is alive, even if it is leaving.
+func (c *Core) isWorkerAlive(id string) bool {
 	_, ok := c.workers[id]
 	return ok || c.leaving[id]
 }
@@ -472,8 +472,8 @@ func (c *Core) works(id string) bool {
 // partitions returns how many partitions the job has.
 func (c *Core) partitions() int { return max(c.cfg.Partitions, len(c.asg.Origins), len(c.asg.Cut)) }
 
-// count returns the number of the job's parts: its lanes and its directly read partitions.
-func (c *Core) count() int {
+// workUnitCount returns the number of the job's parts: its lanes and its directly read partitions.
+func (c *Core) workUnitCount() int {
 	if c.lanes() == 0 {
 		return c.partitions()
 	}
@@ -494,15 +494,15 @@ func (c *Core) partitionOf(part int) int {
 	case part < c.lanes():
 		return -1
 	}
-	return order.PartsOf(&c.asg).Partition(part)
+	return order.NewPartMap(&c.asg).Partition(part)
 }
 
-// place assigns the shards and partitions that have no live owner. If fresh is true, the job is being restored, and all
+// assignOwners assigns the shards and partitions that have no live owner. If fresh is true, the job is being restored, and all
 // are assigned anew. Partitions that should move between live workers do so later, when no batch is in flight.
-func (c *Core) place(fresh bool) {
+func (c *Core) assignOwners(fresh bool) {
 	a := &c.asg
 	if a.Shards == nil {
-		c.pin()
+		c.pinProfile()
 	}
 	if len(c.workers) == 0 || a.Shards == nil && len(c.ps) == 0 {
 		c.unassignDead()
@@ -516,17 +516,17 @@ func (c *Core) place(fresh bool) {
 		for i, m := range owners {
 			a.Shards[i] = tidemill.Owner{Member: m, Epoch: seq}
 		}
-		c.retarget()
+		c.planShardOwners()
 		changed = true
 	}
-	for len(a.Partitions) < c.count() {
+	for len(a.Partitions) < c.workUnitCount() {
 		a.Partitions = append(a.Partitions, tidemill.Owner{})
 	}
 	c.plan.partitions = false
 	for i, m := range c.partitionOwners() {
 		switch o := &a.Partitions[i]; {
 		case o.Member == m && !fresh:
-		case !fresh && c.works(o.Member):
+		case !fresh && c.isWorkerAlive(o.Member):
 			c.plan.partitions = true
 		default:
 			*o = tidemill.Owner{Member: m, Epoch: seq}
@@ -534,7 +534,7 @@ func (c *Core) place(fresh bool) {
 		}
 	}
 	if changed {
-		c.write()
+		c.writeAssignment()
 	}
 }
 
@@ -542,7 +542,7 @@ func (c *Core) place(fresh bool) {
 // epoch.
 func (c *Core) unassignDead() {
 	for i, o := range c.asg.Partitions {
-		if o.Member != "" && !c.works(o.Member) {
+		if o.Member != "" && !c.isWorkerAlive(o.Member) {
 			c.asg.Partitions[i] = tidemill.Owner{}
 			if i < len(c.parts) {
 				c.parts[i].joined = false
@@ -551,8 +551,8 @@ func (c *Core) unassignDead() {
 	}
 }
 
-// write emits a write of the assignment. If one is in progress, the new write follows when that has finished.
-func (c *Core) write() {
+// writeAssignment emits a write of the assignment. If one is in progress, the new write follows when that has finished.
+func (c *Core) writeAssignment() {
 	if c.writing {
 		c.dirty = true
 		return
@@ -568,7 +568,7 @@ func (c *Core) write() {
 			owners[i].Epoch = min(owners[i].Epoch, c.asg.Seq)
 		}
 	}
-	c.adopt()
+	c.syncWorkUnits()
 	c.psIDs = c.asg.PSes()
 	a := c.asg
 	a.Partitions, a.Shards, a.Cut, a.Origins = slices.Clone(a.Partitions), slices.Clone(a.Shards), a.Cut.Clone(), slices.Clone(a.Origins)
@@ -576,20 +576,20 @@ func (c *Core) write() {
 	c.emit(Effect{Kind: WriteAssignment, Assignment: a})
 }
 
-// adopt updates Core.parts from the assignment. A new generation starts from its cut, and a new owner must report that
+// syncWorkUnits updates Core.parts from the assignment. A new generation starts from its cut, and a new owner must report that
 // it has joined before it gets work.
-func (c *Core) adopt() {
+func (c *Core) syncWorkUnits() {
 	if c.partsOf != c.asg.Generation {
 		c.partsOf = c.asg.Generation
 		c.parts = nil
 	}
 	start := order.Start(&c.asg)
-	for p := len(c.parts); p < c.count(); p++ {
+	for p := len(c.parts); p < c.workUnitCount(); p++ {
 		var from int64
 		if p < len(start) {
 			from = start[p]
 		}
-		c.parts = append(c.parts, part{next: from, acked: from})
+		c.parts = append(c.parts, workUnit{next: from, acked: from})
 	}
 	if r := c.asg.Routes(); r != c.routes {
 		// Shards have changed owners, so every partition's worker must join again at the new servers.
@@ -614,16 +614,16 @@ func (c *Core) adopt() {
 
 func (c *Core) stop(final string) {
 	if final == tidemill.JobFinished {
-		c.ending, c.until = final, c.granted()
+		c.ending, c.until = final, c.grantedCut()
 		c.wanted = true
 		return
 	}
 	c.asg.State = final
 	c.bar = nil
-	c.write()
+	c.writeAssignment()
 }
 
-func (c *Core) report(r *wire.Report) {
+func (c *Core) handleReport(r *wire.Report) {
 	if tidemill.JobOver(c.asg.State) { // the job has ended, and only its record is still being written
 		return
 	}
@@ -684,7 +684,7 @@ func (c *Core) report(r *wire.Report) {
 	p.atEnd = r.AtEnd && r.End == known
 }
 
-func (c *Core) ack(p *part, below int64) {
+func (c *Core) ack(p *workUnit, below int64) {
 	if below > p.acked {
 		p.acked = below
 	}

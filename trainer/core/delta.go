@@ -11,8 +11,8 @@ import (
 // is already past the cut refuses, and the next delta then starts at the last snapshot. At any other staleness, no work
 // is granted until all servers have captured their state.
 
-// deltas is the state of the live updates in this generation.
-type deltas struct {
+// deltaState is the state of the live updates in this generation.
+type deltaState struct {
 	due    bool         // a delta has been requested
 	number int64        // number of the last delta
 	base   int64        // number of the last delta if all servers delivered it under the current shard map; otherwise 0
@@ -28,9 +28,9 @@ type deltas struct {
 	offsets, fromOffsets tidemill.Cut
 }
 
-// begins records the snapshot from which deltas can start: the one that the generation restored, or one that has just
+// setBaseSnapshot records the snapshot from which deltas can start: the one that the generation restored, or one that has just
 // been requested.
-func (d *deltas) begins(snapshot int64, cut, offsets tidemill.Cut) {
+func (d *deltaState) setBaseSnapshot(snapshot int64, cut, offsets tidemill.Cut) {
 	d.since, d.from, d.fromOffsets = snapshot, cut.Clone(), offsets.Clone()
 }
 
@@ -43,7 +43,7 @@ func (c *Core) takeDelta() {
 	if !d.due || d.open || c.writing || d.since == 0 || len(c.psIDs) == 0 {
 		return
 	}
-	cut, from, fromOffsets := c.granted(), d.from, d.fromOffsets
+	cut, from, fromOffsets := c.grantedCut(), d.from, d.fromOffsets
 	if d.base != 0 {
 		from, fromOffsets = d.cut, d.offsets
 	}

@@ -8,8 +8,8 @@
 //
 //	core.go     events, effects, leadership and restarts from a cut
 //	rounds.go   groups workers' offers into runs of rounds; cuts and their barriers
-//	plan.go     changes to shards and partitions during training
-//	profile.go  the members whose numeric profile matches the job's
-//	place.go    placement of shards and partitions; relieve.go moves shards off busy servers
-//	budget.go   the limit on bad rows
+//	planned_changes.go     changes to shards and partitions during training
+//	numeric_profile.go  the members whose numeric profile matches the job's
+//	placement.go    placement of shards and partitions; rebalance.go moves shards off busy servers
+//	badrow_budget.go   the limit on bad rows
 package core

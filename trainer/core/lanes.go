@@ -13,8 +13,8 @@ import (
 // do not offer batches: the sequencer reports the available ranks, and the core grants each round to its lanes
 // together. Every cut therefore lies at one rank, which corresponds to one cut of the topic.
 
-// merged is the core's state of the merged log.
-type merged struct {
+// mergedLogState is the core's state of the merged log.
+type mergedLogState struct {
 	sequencer  int64        // number of the sequencer whose results count
 	queue      *order.Queue // the rows of the merged log that are not granted yet; nil if the job has no lanes
 	due        int64        // rows before this position of the merged log no longer wait for enough rows to fill a round
@@ -35,9 +35,9 @@ const (
 // lanes returns the number of lanes; 0 if the job reads its partitions directly.
 func (c *Core) lanes() int { return len(c.asg.Lanes) }
 
-// sequence starts a new sequencer at the given position of the merged log, the first one that is not granted. The
+// startSequencer starts a new sequencer at the given position of the merged log, the first one that is not granted. The
 // second argument is the corresponding cut of the topic.
-func (c *Core) sequence(rank int64, at tidemill.Cut) {
+func (c *Core) startSequencer(rank int64, at tidemill.Cut) {
 	m := &c.log
 	m.sequencer++
 	m.queue, m.due, m.caughtUp = order.NewQueue(rank, at), 0, false
@@ -46,12 +46,12 @@ func (c *Core) sequence(rank int64, at tidemill.Cut) {
 
 // beginLog begins the merged log of a generation, if the job has lanes.
 func (c *Core) beginLog() {
-	c.log = merged{sequencer: c.log.sequencer}
+	c.log = mergedLogState{sequencer: c.log.sequencer}
 	if c.lanes() > 0 {
 		at := order.OfTopic(&c.asg, c.asg.Cut)
 		c.log.first, c.log.end = order.FirstRank(&c.asg), order.EndRank(&c.asg)
 		c.log.since = order.Span{Rank: c.asg.Lanes.Rows(), From: at}
-		c.sequence(c.asg.Lanes.Rows(), at)
+		c.startSequencer(c.asg.Lanes.Rows(), at)
 	}
 }
 
@@ -63,14 +63,14 @@ func (c *Core) growLog() {
 		return
 	}
 	c.log.since.From = slices.Concat(c.log.since.From, all[len(at):])
-	c.sequence(c.log.queue.Rank(), slices.Concat(at, all[len(at):]))
+	c.startSequencer(c.log.queue.Rank(), slices.Concat(at, all[len(at):]))
 	for lane := range c.lanes() {
 		c.asg.Partitions[lane].Epoch = c.asg.Seq + 1
 	}
 }
 
-// ordered queues the rows that the sequencer has added to the merged log, so that they can be granted.
-func (c *Core) ordered(ev *Event) {
+// enqueueOrderedRows queues the rows that the sequencer has added to the merged log, so that they can be granted.
+func (c *Core) enqueueOrderedRows(ev *Event) {
 	if m := &c.log; m.queue != nil && ev.Number == m.sequencer {
 		m.queue.Add(ev.Picks)
 		m.due, m.caughtUp = max(m.due, ev.Due), ev.CaughtUp
@@ -130,7 +130,7 @@ func (c *Core) grantLanesFree() bool {
 		return false
 	}
 	for _, p := range run.Parts {
-		c.take(p.Partition, run.Count)
+		c.takeOfferedBatches(p.Partition, run.Count)
 	}
 	c.rows += rows * run.Count
 	c.grant(run)
@@ -165,7 +165,7 @@ func (c *Core) takeSpan(run *tidemill.Run) order.Span {
 		return order.Span{}
 	}
 	m := &c.log
-	span := m.queue.Take(run.Count * order.ShareOf(run, 0, c.lanes()).Every)
+	span := m.queue.Take(run.Count * order.LaneShareOf(run, 0, c.lanes()).Every)
 	m.tail = append(m.tail, span)
 	m.since.Rows, m.since.Picks = m.since.Rows+span.Rows, append(m.since.Picks, span.Picks...)
 	c.wanted = c.wanted || len(m.since.Picks) > mostOrderBytes
@@ -196,9 +196,9 @@ func (c *Core) cutLog() order.Span {
 // grantedOffsets returns the cut below which everything is granted, by the job's partitions.
 func (c *Core) grantedOffsets() tidemill.Cut {
 	if c.lanes() == 0 {
-		return c.granted()
+		return c.grantedCut()
 	}
-	return order.PartsOf(&c.asg).Offsets(c.granted(), c.log.queue.Cut())
+	return order.NewPartMap(&c.asg).Offsets(c.grantedCut(), c.log.queue.Cut())
 }
 
 // Trained returns a cut of the topic before which the lanes need no more rows in this generation. The caller must not
@@ -220,7 +220,7 @@ func (c *Core) Offsets() func(tidemill.Cut) tidemill.Cut {
 	if c.log.queue == nil {
 		return tidemill.Cut.Clone
 	}
-	parts, tail, granted := order.PartsOf(&c.asg), slices.Clone(c.log.tail), c.log.queue.Cut()
+	parts, tail, granted := order.NewPartMap(&c.asg), slices.Clone(c.log.tail), c.log.queue.Cut()
 	return func(cut tidemill.Cut) tidemill.Cut {
 		rank := cut[:min(len(cut), parts.Lanes)].Rows()
 		if i := slices.IndexFunc(tail, func(s order.Span) bool { return rank < s.End() }); i >= 0 {

@@ -10,8 +10,8 @@ import (
 
 // This file is the part of Core that chooses the owners of partitions and shards.
 
-// servers returns the parameter servers that should own shards, sorted.
-func (c *Core) servers() []string {
+// targetServers returns the parameter servers that should own shards, sorted.
+func (c *Core) targetServers() []string {
 	if !c.cfg.OneNode || len(c.ps) < 2 {
 		return c.ps
 	}
@@ -19,12 +19,12 @@ func (c *Core) servers() []string {
 	if len(candidates) == 0 {
 		candidates = c.ps
 	}
-	return []string{c.favourite(candidates, c.asg.Shards)}
+	return []string{c.mostFrequentOwner(candidates, c.asg.Shards)}
 }
 
-// favourite returns the candidate that occurs most often among the given owners. Ties are broken by Lot, a
+// mostFrequentOwner returns the candidate that occurs most often among the given owners. Ties are broken by Lot, a
 // pseudo-random score per job, so that jobs spread over a cluster.
-func (c *Core) favourite(candidates []string, owners []tidemill.Owner) string {
+func (c *Core) mostFrequentOwner(candidates []string, owners []tidemill.Owner) string {
 	owns := map[string]int{}
 	for _, o := range owners {
 		owns[o.Member]++
@@ -41,10 +41,10 @@ func (c *Core) partitionOwners() []string {
 	}
 	names := slices.Sorted(maps.Keys(c.workers))
 	if c.cfg.OneNode && len(names) > 1 {
-		if server := c.servers(); len(server) == 1 && slices.Contains(names, server[0]) {
+		if server := c.targetServers(); len(server) == 1 && slices.Contains(names, server[0]) {
 			names = server
 		} else {
-			names = []string{c.favourite(names, c.asg.Partitions)}
+			names = []string{c.mostFrequentOwner(names, c.asg.Partitions)}
 		}
 	}
 	return Place(c.cfg.Job, len(prev), names, c.workers, prev)
@@ -52,7 +52,7 @@ func (c *Core) partitionOwners() []string {
 
 // shardOwners returns the parameter server that should own each shard, given the present owners.
 func (c *Core) shardOwners(now []string) []string {
-	owners := Place(c.cfg.Job, len(now), c.servers(), nil, now)
+	owners := Place(c.cfg.Job, len(now), c.targetServers(), nil, now)
 	if len(c.cfg.Dense) == len(owners) {
 		spreadDense(owners, c.cfg.Dense)
 	}

@@ -42,7 +42,7 @@ func TestCutForProof(t *testing.T) {
 			a := c.Assignment()
 			step(Event{Kind: ReportIn, Report: wire.Report{
 				Generation: a.Generation, Epoch: a.Partitions[0].Epoch, Routes: a.Routes(), Joined: true, Acked: at, Next: at,
-				Offers: []wire.Offer{{First: c.granted()[0], Step: 10, Count: (200 - c.granted()[0]) / 10}},
+				Offers: []wire.Offer{{First: c.grantedCut()[0], Step: 10, Count: (200 - c.grantedCut()[0]) / 10}},
 			}})
 		}
 		step(Event{Kind: Lead, Assignment: tidemill.Assignment{Job: "j", Cut: tidemill.Cut{0}}})
@@ -60,7 +60,7 @@ func TestCutForProof(t *testing.T) {
 				continue
 			}
 			committed = tidemill.Assignment{Snapshot: snap.Number, Cut: snap.Cut, Generation: c.Assignment().Generation}
-			step(Event{Kind: Written, Number: snap.Number, Member: "p", Written: &wire.Written{}})
+			step(Event{Kind: Written, Number: snap.Number, Member: "p", Written: &wire.WrittenSnapshotPart{}})
 			step(Event{Kind: Committed, Number: snap.Number})
 			if c.Over() {
 				break

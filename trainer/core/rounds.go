@@ -52,14 +52,14 @@ func (c *Core) schedule() {
 	if c.writing {
 		return
 	}
-	c.trim()
+	c.dropFinishedRuns()
 	c.offerLanes()
 	c.watchBacklog()
 	if c.bar != nil && len(c.bar.marked) < len(c.psIDs) || c.deltas.holds {
 		return // wait until all servers have reached the cut
 	}
 	turn := c.plan.inARow >= mostInARow // let training continue for a while before further shards move
-	if !turn && c.changing() {
+	if !turn && c.advancePlannedChanges() {
 		return
 	}
 	if c.cutDue() {
@@ -80,7 +80,7 @@ func (c *Core) schedule() {
 	}
 	if turn && c.plan.inARow > 0 && (still || c.allReported()) { // the pause between shard moves is over, because there are no rows to train
 		c.plan.inARow = 0
-		if c.changing() {
+		if c.advancePlannedChanges() {
 			return
 		}
 	}
@@ -92,8 +92,8 @@ func (c *Core) schedule() {
 	}
 }
 
-// finished reports whether a bounded job has granted all its rows.
-func (c *Core) finished() bool {
+// hasGrantedAllRows reports whether a bounded job has granted all its rows.
+func (c *Core) hasGrantedAllRows() bool {
 	if c.cfg.End == nil {
 		return false
 	}
@@ -113,20 +113,20 @@ func (c *Core) finished() bool {
 	return true
 }
 
-// end returns the terminal state that the next cut leads to, if any.
-func (c *Core) end() string {
+// finalStateAtNextCut returns the terminal state that the next cut leads to, if any.
+func (c *Core) finalStateAtNextCut() string {
 	switch {
-	case c.ending != "" && c.reached():
+	case c.ending != "" && c.hasReachedFinishPoint():
 		return c.ending
-	case c.finished():
+	case c.hasGrantedAllRows():
 		return tidemill.JobFinished
 	}
 	return ""
 }
 
-// reached reports whether a job that was told to finish has granted all rows up to the position it had at that time.
+// hasReachedFinishPoint reports whether a job that was told to finish has granted all rows up to the position it had at that time.
 // After a rewind, these rows must first be granted again. A paused job grants no more, so the result is true for it.
-func (c *Core) reached() bool {
+func (c *Core) hasReachedFinishPoint() bool {
 	if c.lanes() > 0 && c.log.queue.Rank() < c.until[:min(len(c.until), c.lanes())].Rows() {
 		return c.paused
 	}
@@ -140,9 +140,9 @@ func (c *Core) reached() bool {
 
 func (c *Core) cutDue() bool {
 	switch {
-	case c.ending != "" && c.reached():
+	case c.ending != "" && c.hasReachedFinishPoint():
 		return true
-	case c.finished():
+	case c.hasGrantedAllRows():
 		return !c.paused || c.rows > 0
 	case c.rows == 0:
 		return c.renew && c.wanted
@@ -156,7 +156,7 @@ func (c *Core) untilCut() int64 {
 	if c.cfg.Every > 0 {
 		left = c.cfg.Every - c.rows
 	}
-	at := c.position()
+	at := c.grantedOffsetSum()
 	if rows, planned := c.untilBacklogCut(at); planned {
 		left = min(left, rows)
 	}
@@ -182,7 +182,7 @@ func (c *Core) takeCut() {
 		marked: map[string]bool{}, written: map[string]bool{},
 	}
 	c.sched, c.rows, c.wanted = nil, 0, false
-	c.deltas.begins(c.bar.number, cut, c.bar.offsets)
+	c.deltas.setBaseSnapshot(c.bar.number, cut, c.bar.offsets)
 	base := c.base
 	if c.renew {
 		base, c.renew, c.whole = 0, false, c.bar.number
@@ -190,16 +190,16 @@ func (c *Core) takeCut() {
 	c.emit(Effect{Kind: TakeSnapshot, Number: c.bar.number, Base: base, Round: c.bar.round, Cut: cut.Clone(), PS: c.psIDs})
 }
 
-// damaged handles the report of a damaged snapshot. Later incremental snapshots depend on it, so the next one is
+// handleDamagedSnapshot handles the report of a damaged snapshot. Later incremental snapshots depend on it, so the next one is
 // written whole, without waiting for new rows. If that whole snapshot is damaged too, its successor does wait for rows,
 // so that a failing disk is not written to continuously.
-func (c *Core) damaged(number int64) {
+func (c *Core) handleDamagedSnapshot(number int64) {
 	if number >= c.whole {
 		c.renew, c.wanted = true, c.wanted || number > c.whole
 	}
 }
 
-func (c *Core) written(ev *Event) {
+func (c *Core) handlePartWritten(ev *Event) {
 	b := c.bar
 	if b == nil || b.number != ev.Number {
 		return
@@ -211,7 +211,7 @@ func (c *Core) written(ev *Event) {
 	}
 }
 
-func (c *Core) committed(ev *Event) {
+func (c *Core) handleCommitted(ev *Event) {
 	b := c.bar
 	if b == nil || b.number != ev.Number {
 		return
@@ -221,16 +221,16 @@ func (c *Core) committed(ev *Event) {
 	c.number++
 	// A bounded job with too many bad rows does not finish, so that they can be fixed and replayed first. A paused job
 	// does not finish by itself either: an operator must resume or finish it.
-	if spent := c.pauseIfOverBudget(ev); !spent && c.end() != "" && (!c.paused || c.ending != "") && slices.Equal(b.cut, c.granted()) {
-		c.asg.State = c.end()
+	if spent := c.pauseIfOverBudget(ev); !spent && c.finalStateAtNextCut() != "" && (!c.paused || c.ending != "") && slices.Equal(b.cut, c.grantedCut()) {
+		c.asg.State = c.finalStateAtNextCut()
 		if c.ending == "" && ev.NoExamples != "" {
 			c.asg.State, c.asg.Reason = tidemill.JobFailed, ev.NoExamples
 		}
-		c.write()
+		c.writeAssignment()
 	}
 }
 
-func (c *Core) granted() tidemill.Cut {
+func (c *Core) grantedCut() tidemill.Cut {
 	cut := make(tidemill.Cut, len(c.parts))
 	for p := range c.parts {
 		cut[p] = c.parts[p].next
@@ -286,7 +286,7 @@ func (c *Core) formRounds(early bool) bool {
 		run.Count = 1 // grant a single round, so that the other partitions take part again as soon as they have a row
 	}
 	for _, p := range run.Parts {
-		c.take(p.Partition, run.Count)
+		c.takeOfferedBatches(p.Partition, run.Count)
 	}
 	c.round += run.Count
 	c.rows += perRound * run.Count
@@ -308,7 +308,7 @@ const whileMoving = 16
 
 // grantable returns how many more rows may be granted to a lane or partition. It is at least one batch if none is
 // outstanding.
-func (c *Core) grantable(q *part) int64 {
+func (c *Core) grantable(q *workUnit) int64 {
 	window := c.cfg.Window
 	if c.plan.move != nil && len(q.offers) > 0 {
 		window = min(window, whileMoving*q.offers[0].Step)
@@ -350,7 +350,7 @@ func (c *Core) grantFree() {
 			if n <= 0 {
 				continue
 			}
-			c.take(p, n)
+			c.takeOfferedBatches(p, n)
 			q.issued += n
 			c.rows += n * o.Step
 			left -= n * o.Step
@@ -360,8 +360,8 @@ func (c *Core) grantFree() {
 	}
 }
 
-// take moves n batches of a partition from offered to granted.
-func (c *Core) take(partition int, n int64) {
+// takeOfferedBatches moves n batches of a partition from offered to granted.
+func (c *Core) takeOfferedBatches(partition int, n int64) {
 	q := &c.parts[partition]
 	o := &q.offers[0]
 	o.First += n * o.Step
@@ -384,8 +384,8 @@ func (c *Core) grant(run tidemill.Run) {
 	}
 }
 
-// trim drops the runs whose batches have all reached every parameter server, and counts the finished batches.
-func (c *Core) trim() {
+// dropFinishedRuns drops the runs whose batches have all reached every parameter server, and counts the finished batches.
+func (c *Core) dropFinishedRuns() {
 	keep, spans := c.tail[:0], 0
 	for _, run := range c.tail {
 		open := spans > 0 && c.hasLanes(&run) // grants from the merged log are dropped in order, so keep this one if an earlier one is unfinished

@@ -22,19 +22,19 @@ import (
 // is safe for concurrent use. tidemill.ErrNotReady means that another trainer leads, and tidemill.ErrUnavailable that
 // this one cannot be reached.
 func NewClient(conn grpc.ClientConnInterface) wire.Coordinator {
-	return &remote{trainerpb.NewTrainerClient(conn)}
+	return &grpcClient{trainerpb.NewTrainerClient(conn)}
 }
 
 // NewCommander returns an operator's client of the trainer at the other end of conn. The caller still owns conn. The
 // client is safe for concurrent use. After tidemill.ErrUnavailable, a command may or may not have been carried out.
 func NewCommander(conn grpc.ClientConnInterface) Commander {
-	return &remote{trainerpb.NewTrainerClient(conn)}
+	return &grpcClient{trainerpb.NewTrainerClient(conn)}
 }
 
-type remote struct{ trainer trainerpb.TrainerClient }
+type grpcClient struct{ trainer trainerpb.TrainerClient }
 
 // Connect implements wire.Coordinator. It returns once the trainer has accepted the link.
-func (c *remote) Connect(ctx context.Context, member string) (wire.Link, error) {
+func (c *grpcClient) Connect(ctx context.Context, member string) (wire.Link, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	stream, err := c.trainer.Link(ctx)
 	if err != nil {
@@ -42,7 +42,7 @@ func (c *remote) Connect(ctx context.Context, member string) (wire.Link, error) 
 		return nil, rpc.Failed("connect", err)
 	}
 	l := &remoteLink{stream: stream, cancel: cancel}
-	if err := l.up(&trainerpb.Up{Kind: &trainerpb.Up_Hello{Hello: &trainerpb.Hello{Member: member, TakesRows: true}}}); err != nil && !errors.Is(err, io.EOF) {
+	if err := l.sendToTrainer(&trainerpb.Up{Kind: &trainerpb.Up_Hello{Hello: &trainerpb.Hello{Member: member, TakesRows: true}}}); err != nil && !errors.Is(err, io.EOF) {
 		l.Close()
 		return nil, rpc.Failed("connect", err)
 	}
@@ -66,10 +66,10 @@ type remoteLink struct {
 	stream  grpc.BidiStreamingClient[trainerpb.Up, trainerpb.Down]
 	cancel  context.CancelFunc
 	mu      sync.Mutex // held while sending
-	parcels unpacker
+	parcels rowsDecoder
 }
 
-func (l *remoteLink) up(m *trainerpb.Up) error {
+func (l *remoteLink) sendToTrainer(m *trainerpb.Up) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.stream.Send(m)
@@ -77,7 +77,7 @@ func (l *remoteLink) up(m *trainerpb.Up) error {
 
 // Send implements wire.Link. It does not wait for the trainer to receive the report.
 func (l *remoteLink) Send(job string, r *wire.Report) error {
-	err := l.up(&trainerpb.Up{Kind: &trainerpb.Up_Report{Report: encodeReport(job, r)}})
+	err := l.sendToTrainer(&trainerpb.Up{Kind: &trainerpb.Up_Report{Report: encodeReport(job, r)}})
 	if errors.Is(err, io.EOF) { // Recv returns the reason
 		return fmt.Errorf("trainer: report: the link has ended: %w", tidemill.ErrUnavailable)
 	}
@@ -89,7 +89,7 @@ func (l *remoteLink) Send(job string, r *wire.Report) error {
 
 // Recv implements wire.Link.
 func (l *remoteLink) Recv() (wire.Grant, error) {
-	var sent [2][]tidemill.Batch // the rows that have arrived for the next grant, by kindOf
+	var sent [2][]tidemill.Batch // the rows that have arrived for the next grant, by rowsKind
 	for {
 		m, err := l.stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -111,7 +111,7 @@ func (l *remoteLink) Recv() (wire.Grant, error) {
 			l.cancel()
 			return wire.Grant{}, err
 		}
-		kind := kindOf(m.GetParcel().GetEarlier())
+		kind := rowsKind(m.GetParcel().GetEarlier())
 		sent[kind] = append(sent[kind], b)
 	}
 }
@@ -169,7 +169,7 @@ func decodeGrant(m *trainerpb.Grant) (wire.Grant, error) {
 }
 
 // Command implements Commander.
-func (c *remote) Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {
+func (c *grpcClient) Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {
 	m := &trainerpb.CommandRequest{Job: job, Verb: verb, Args: maps.Clone(args), By: args[argBy]}
 	delete(m.Args, argBy)
 	reply, err := c.trainer.Command(ctx, m)

@@ -18,18 +18,18 @@ import (
 type Core struct {
 	cfg    Config
 	phase  phase
-	held   []wire.Held
-	asked  requests // the fence requests, and later the pulls of the current batch
-	pushes requests // the pushes of the last computed batch
+	held   []wire.PartitionProgress
+	asked  serverRequests // the fence requests, and later the pulls of the current batch
+	pushes serverRequests // the pushes of the last computed batch
 	queue  []tidemill.Run
-	keep   keeping
+	keep   rowReuseState
 	cur    Batch // the most recently started batch
 	next   int64 // every parameter server has all offsets below this one
 	out    []Effect
 }
 
-// requests tracks one request to each parameter server.
-type requests struct {
+// serverRequests tracks one request to each parameter server.
+type serverRequests struct {
 	kind    EffectKind
 	batch   Batch
 	pending []bool // whether a server has yet to reply with success, indexed by server
@@ -96,7 +96,7 @@ const (
 type Event struct {
 	Kind EventKind
 	PS   int
-	Held wire.Held
+	Held wire.PartitionProgress
 	Err  error
 	Run  tidemill.Run
 }
@@ -138,7 +138,7 @@ type Effect struct {
 
 // New returns a core that waits for Begin.
 func New(cfg Config) *Core {
-	c := &Core{cfg: cfg, held: make([]wire.Held, cfg.PS)}
+	c := &Core{cfg: cfg, held: make([]wire.PartitionProgress, cfg.PS)}
 	c.asked.pending, c.pushes.pending = make([]bool, cfg.PS), make([]bool, cfg.PS)
 	return c
 }
@@ -159,16 +159,16 @@ func (c *Core) Step(ev *Event) []Effect {
 			c.sendAll(&c.asked, SendFence)
 		}
 	case Fenced:
-		if c.answered(&c.asked, SendFence, ev) {
+		if c.handleReply(&c.asked, SendFence, ev) {
 			c.held[ev.PS] = ev.Held
 			if c.asked.wait == 0 {
-				c.join()
+				c.findResumePoint()
 			}
 		}
 	case Granted:
-		c.granted(ev.Run)
+		c.enqueueGrant(ev.Run)
 	case Pulled:
-		c.answered(&c.asked, SendPull, ev)
+		c.handleReply(&c.asked, SendPull, ev)
 	case Computed:
 		switch {
 		case c.phase != phaseComputing:
@@ -179,13 +179,13 @@ func (c *Core) Step(ev *Event) []Effect {
 			c.sendAll(&c.pushes, SendPush)
 		}
 	case Pushed:
-		if c.answered(&c.pushes, SendPush, ev) && c.pushes.wait == 0 {
+		if c.handleReply(&c.pushes, SendPush, ev) && c.pushes.wait == 0 {
 			c.next = c.pushes.batch.Range.Next
 			c.emit(Effect{Kind: Acked, Next: c.next})
 		}
 	}
 	switch {
-	case c.phase == phaseIdle && (c.pushes.wait == 0 || c.overlaps()):
+	case c.phase == phaseIdle && (c.pushes.wait == 0 || c.canPullBeforeAck()):
 		c.start()
 	case c.phase == phasePulling && c.asked.wait == 0 && c.pushes.wait == 0:
 		// Wait for the pushes too, because computing overwrites the gradient that a retried push would send.
@@ -195,10 +195,10 @@ func (c *Core) Step(ev *Event) []Effect {
 	return c.out
 }
 
-// overlaps reports whether a pull may be sent before the preceding push is acknowledged. The parameter server delays
+// canPullBeforeAck reports whether a pull may be sent before the preceding push is acknowledged. The parameter server delays
 // such a pull until it has applied the push. Servers of earlier releases do so only at staleness 0, and the state of
 // windowed aggregates would be wrong without the last push.
-func (c *Core) overlaps() bool {
+func (c *Core) canPullBeforeAck() bool {
 	return c.cfg.Overlap && (c.cfg.Staleness == 0 || !c.cfg.Pages)
 }
 
@@ -217,7 +217,7 @@ func (c *Core) Ahead() (tidemill.Range, bool) {
 func (c *Core) emit(e Effect) { c.out = append(c.out, e) }
 
 // sendAll sends a request for the current batch to every parameter server.
-func (c *Core) sendAll(r *requests, kind EffectKind) {
+func (c *Core) sendAll(r *serverRequests, kind EffectKind) {
 	r.kind, r.batch, r.wait = kind, c.cur, c.cfg.PS
 	for i := range r.pending {
 		r.pending[i] = true
@@ -225,9 +225,9 @@ func (c *Core) sendAll(r *requests, kind EffectKind) {
 	}
 }
 
-// answered handles the reply to a request of the given kind, and reports whether it is that server's first success.
+// handleReply handles the reply to a request of the given kind, and reports whether it is that server's first success.
 // After an error it retries the request or aborts.
-func (c *Core) answered(r *requests, kind EffectKind, ev *Event) bool {
+func (c *Core) handleReply(r *serverRequests, kind EffectKind, ev *Event) bool {
 	if r.kind != kind || !r.pending[ev.PS] {
 		return false
 	}
@@ -264,11 +264,11 @@ func (c *Core) abort(rng tidemill.Range, err error) {
 	}
 }
 
-// join determines where the previous owner stopped. One server may have applied a batch that another has neither
+// findResumePoint determines where the previous owner stopped. One server may have applied a batch that another has neither
 // applied nor buffered. At staleness 0, or with windowed aggregates, the state from which that batch was computed is
 // then gone, and the job must rewind (PROTOCOL 9). Otherwise the batch is computed again for the servers that lack it.
-func (c *Core) join() {
-	below := func(h wire.Held) int64 {
+func (c *Core) findResumePoint() {
+	below := func(h wire.PartitionProgress) int64 {
 		if !h.Buffered.Empty() {
 			return h.Buffered.Next
 		}
@@ -292,8 +292,8 @@ func (c *Core) join() {
 	c.emit(Effect{Kind: Joined, Next: least})
 }
 
-// granted queues the batches of a run that are neither done nor already queued. The trainer may repeat grants.
-func (c *Core) granted(run tidemill.Run) {
+// enqueueGrant queues the batches of a run that are neither done nor already queued. The trainer may repeat grants.
+func (c *Core) enqueueGrant(run tidemill.Run) {
 	if c.phase == phaseNew || c.phase == phaseFencing {
 		return
 	}
@@ -323,7 +323,7 @@ func (c *Core) granted(run tidemill.Run) {
 		parts[i].First += skip * parts[i].Step
 	}
 	c.queue = append(c.queue, tidemill.Run{Round: run.Round + skip, Count: run.Count - skip, Parts: parts})
-	c.queued()
+	c.recordGrantArrival()
 }
 
 // start takes the next granted batch.
@@ -341,7 +341,7 @@ func (c *Core) start() {
 		}
 	}
 	c.cur.Round, c.cur.Range = run.Round, p.Batch(0)
-	c.number()
+	c.setBatchNumbers()
 	run.Round++
 	run.Count--
 	for i := range run.Parts {
@@ -349,7 +349,7 @@ func (c *Core) start() {
 	}
 	if run.Count == 0 {
 		c.queue = slices.Delete(c.queue, 0, 1)
-		c.unqueued()
+		c.dropGrantArrival()
 	}
 	c.phase = phasePulling
 	c.sendAll(&c.asked, SendPull)

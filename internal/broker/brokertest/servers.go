@@ -1,5 +1,5 @@
 // Package brokertest runs external NATS servers for tests, as child processes that can be killed. Each child is the
-// test binary itself, so a package that uses them must call Main at the start of its TestMain.
+// test binary itself, so a package that uses them must call RunIfServerProcess at the start of its TestMain.
 package brokertest
 
 import (
@@ -22,9 +22,9 @@ import (
 // configuration file.
 const confVariable = "BROKERTEST_CONF"
 
-// Main runs a NATS server if this process was started as one, and then returns true and the exit status. Otherwise it
+// RunIfServerProcess runs a NATS server if this process was started as one, and then returns true and the exit status. Otherwise it
 // returns false at once.
-func Main() (served bool, code int) {
+func RunIfServerProcess() (served bool, code int) {
 	conf := os.Getenv(confVariable)
 	if conf == "" {
 		return false, 0
@@ -136,8 +136,8 @@ func (c *Servers) Log(i int) string {
 // process before the server binds it.
 const firstPort, lastPort = 20000, 29999
 
-// Address returns a free loopback address, for a server that is stopped and restarted at the same address.
-func Address(t testing.TB) string {
+// FreeAddress returns a free loopback address, for a server that is stopped and restarted at the same address.
+func FreeAddress(t testing.TB) string {
 	t.Helper()
 	return fmt.Sprintf("127.0.0.1:%d", FreePorts(t, 1)[0])
 }

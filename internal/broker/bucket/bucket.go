@@ -29,9 +29,9 @@ const (
 	minLimit = 256 << 10
 )
 
-// Make calls create with a replica count and a size limit in bytes (0 for none), and adjusts both until the server
-// accepts them. If replicas is 0, Make uses InCluster, or 1 if there are not enough servers.
-func Make(ctx context.Context, nc *nats.Conn, replicas int, memory bool, log *slog.Logger, create func(replicas int, maxBytes int64) error) error {
+// CreateWithFallback calls create with a replica count and a size limit in bytes (0 for none), and adjusts both until the server
+// accepts them. If replicas is 0, CreateWithFallback uses InCluster, or 1 if there are not enough servers.
+func CreateWithFallback(ctx context.Context, nc *nats.Conn, replicas int, memory bool, log *slog.Logger, create func(replicas int, maxBytes int64) error) error {
 	own := replicas == 0
 	if own {
 		replicas = 1
@@ -53,7 +53,7 @@ func Make(ctx context.Context, nc *nats.Conn, replicas int, memory bool, log *sl
 		case code == streamTooLarge && maxBytes > minLimit:
 			maxBytes = max(minLimit, maxBytes/4)
 		// Fall back to one replica, unless a server is only temporarily offline.
-		case own && replicas > 1 && (code == noReplicas || code == noPeers && !Away(err)):
+		case own && replicas > 1 && (code == noReplicas || code == noPeers && !IsServerOffline(err)):
 			log.Warn("the NATS cluster has fewer than three servers with free space; data is stored on one server, without replication", "why", err)
 			replicas = 1
 		default:
@@ -62,9 +62,9 @@ func Make(ctx context.Context, nc *nats.Conn, replicas int, memory bool, log *sl
 	}
 }
 
-// Away reports whether err means that a stream could not be placed because a server is offline. Servers that have just
+// IsServerOffline reports whether err means that a stream could not be placed because a server is offline. Servers that have just
 // started count as offline for a moment, while they set up their routes.
-func Away(err error) bool {
+func IsServerOffline(err error) bool {
 	var api *jetstream.APIError
 	return errors.As(err, &api) && api.ErrorCode == noPeers && strings.Contains(api.Description, "offline")
 }
@@ -89,8 +89,8 @@ func sizeLimit(ctx context.Context, nc *nats.Conn, memory bool) (int64, error) {
 	return min(maxLimit, max(minLimit, limit/16)), nil
 }
 
-// Raise increases a stream's replica count to replicas, if it is lower.
-func Raise(ctx context.Context, js jetstream.JetStream, stream jetstream.Stream, replicas int) error {
+// RaiseReplicas increases a stream's replica count to replicas, if it is lower.
+func RaiseReplicas(ctx context.Context, js jetstream.JetStream, stream jetstream.Stream, replicas int) error {
 	cfg := stream.CachedInfo().Config
 	if cfg.Replicas >= replicas {
 		return nil

@@ -51,7 +51,7 @@ func (in *resolver) contender(ctx context.Context, name string) (*backtest.Conte
 			o.File = filepath.Base(name)
 			return backtest.ModelFile(name, data, o), nil
 		}
-		if _, notYAML := spec.Parse(spec.Plain(data), name); notYAML != nil && !sql.Begins(data) {
+		if _, notYAML := spec.Parse(spec.ToUTF8(data), name); notYAML != nil && !sql.LooksLikeStatement(data) {
 			return nil, fmt.Errorf("%s is neither a job file nor a model file (a file of rows comes last, after a JOB): %w", name, err)
 		}
 	}
@@ -59,13 +59,13 @@ func (in *resolver) contender(ctx context.Context, name string) (*backtest.Conte
 	if err != nil {
 		return nil, err
 	}
-	text = spec.Plain(text)
-	if sql.Is(name, text) && !sql.Fills(text) { // report a malformed statement as a SQL error, not as a YAML error
+	text = spec.ToUTF8(text)
+	if sql.Is(name, text) && !sql.IsInsert(text) { // report a malformed statement as a SQL error, not as a YAML error
 		if _, err := sql.Translate(text, name); err != nil {
 			return nil, err
 		}
 	}
-	c, err := backtest.Job(name, name, text)
+	c, err := backtest.ContenderFromJob(name, name, text)
 	if err != nil {
 		return nil, err
 	}
@@ -87,11 +87,11 @@ func attachFiles(c *backtest.Contender, text []byte, name string) error {
 		return located(err)
 	}
 	if graph != nil {
-		c.Attach("", graph)
+		c.AttachModelFile("", graph)
 	}
 	models, err := jobfile.ReadModels(doc, name)
 	for _, m := range models {
-		c.Attach(m.Name, m.Data)
+		c.AttachModelFile(m.Name, m.Data)
 	}
 	return located(err)
 }
@@ -102,12 +102,12 @@ func (in *resolver) clusterJob(ctx context.Context, name string) (*backtest.Cont
 	if err != nil {
 		return nil, err
 	}
-	c, err := backtest.Job(name, "job "+name, text)
+	c, err := backtest.ContenderFromJob(name, "job "+name, text)
 	if err != nil {
 		return nil, err
 	}
 	doc, err := spec.Parse(text, "job "+name)
-	if err != nil || doc.Spec.Architecture.Kind != tidemill.Graph && len(expr.Scored(doc.Spec)) == 0 {
+	if err != nil || doc.Spec.Architecture.Kind != tidemill.Graph && len(expr.ScoredFileNames(doc.Spec)) == 0 {
 		return c, err
 	}
 	stored, err := in.storedSpec(ctx, name)
@@ -131,7 +131,7 @@ func (in *resolver) clusterJob(ctx context.Context, name string) (*backtest.Cont
 		if err != nil {
 			return nil, err
 		}
-		c.Attach(file, data)
+		c.AttachModelFile(file, data)
 	}
 	return c, nil
 }

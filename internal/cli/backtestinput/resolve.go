@@ -137,7 +137,7 @@ func (in *resolver) namesRows(ctx context.Context, name string) (bool, error) {
 		if errors.Is(err, tidemill.ErrNotFound) {
 			return true, nil
 		}
-		return sql.Fills(text), err // a pipe is named after the topic that it fills
+		return sql.IsInsert(text), err // a pipe is named after the topic that it fills
 	}
 	if _, unknown := file.FormatOf(name); isJobFile(name) || unknown != nil && in.Format == "" {
 		return false, nil
@@ -169,7 +169,7 @@ func (in *resolver) kafkaTopic(ctx context.Context, job *tidemill.Spec) (*backte
 		return nil, err
 	}
 	in.closers = append(in.closers, disconnect)
-	return backtest.Topic(ctx, topic)
+	return backtest.TopicSource(ctx, topic)
 }
 
 // topic returns the rows of a topic in the cluster's stream.
@@ -189,5 +189,5 @@ func (in *resolver) topic(ctx context.Context, s *tidemill.StreamSpec) (*backtes
 		return nil, err
 	}
 	in.closers = append(in.closers, func() { _ = topic.Close() })
-	return backtest.Topic(ctx, topic)
+	return backtest.TopicSource(ctx, topic)
 }

@@ -18,7 +18,7 @@ type TakeOptions struct {
 }
 
 // Take backs up a running cluster.
-func Take(ctx context.Context, o TakeOptions) (none backup.Taken, err error) {
+func Take(ctx context.Context, o TakeOptions) (none backup.TakeResult, err error) {
 	to, err := openDestination(ctx, o.Place, snapshot.AppendAccess)
 	if err != nil {
 		return none, err
@@ -42,7 +42,7 @@ func Take(ctx context.Context, o TakeOptions) (none backup.Taken, err error) {
 }
 
 // Prune deletes the backups that the policy keep does not select. The argument place is their directory or bucket URL.
-func Prune(ctx context.Context, place string, keep backup.Keep) (none backup.Pruned, err error) {
+func Prune(ctx context.Context, place string, keep backup.Keep) (none backup.PruneResult, err error) {
 	b, err := openDestination(ctx, place, snapshot.FullAccess)
 	if err != nil {
 		return none, err

@@ -9,10 +9,10 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// Recover copies rows from the stream in the data directory dir to the cluster's active stream at url. It appends only
-// the rows that the active stream lacks, and returns their number. If url is empty, Recover uses the address that was
+// RecoverRows copies rows from the stream in the data directory dir to the cluster's active stream at url. It appends only
+// the rows that the active stream lacks, and returns their number. If url is empty, RecoverRows uses the address that was
 // recorded in dir when the cluster refused that directory in favour of another copy of the stream.
-func Recover(ctx context.Context, p *connect.Target, url, dir string) (int64, error) {
+func RecoverRows(ctx context.Context, p *connect.Target, url, dir string) (int64, error) {
 	rival, _, err := node.ReadRival(dir)
 	if err != nil {
 		return 0, err
@@ -32,5 +32,5 @@ func Recover(ctx context.Context, p *connect.Target, url, dir string) (int64, er
 		return 0, err
 	}
 	defer other.Close()
-	return own.Bring(ctx, other)
+	return own.CopyMissingRows(ctx, other)
 }

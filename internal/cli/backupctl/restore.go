@@ -12,11 +12,11 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Restored describes a completed restore: the cluster, the time of the backup, and the amount of data.
-type Restored struct {
+// RestoreResult describes a completed restore: the cluster, the time of the backup, and the amount of data.
+type RestoreResult struct {
 	Cluster string    `json:"cluster"`
 	At      time.Time `json:"at"`
-	backup.Restored
+	backup.RestoreResult
 }
 
 // RestoreOptions selects a backup and the place to restore it to.
@@ -34,7 +34,7 @@ type RestoreOptions struct {
 }
 
 // Restore creates a data directory from a backup.
-func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
+func Restore(ctx context.Context, o RestoreOptions) (*RestoreResult, error) {
 	dir, target := connect.DataDir(o.DataDir), backup.Target{Records: node.RecordsBucket, Replicas: o.Replicas, AllowMissingRows: o.AllowMissingRows}
 	if err := node.CheckRestorable(dir); err != nil {
 		return nil, err
@@ -46,9 +46,9 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 	defer from.Close()
 	var c *backup.Cut
 	if o.At != "" {
-		c, err = At(ctx, from, o.At)
+		c, err = SelectBackup(ctx, from, o.At)
 	} else {
-		c, err = backup.At(ctx, from, time.Time{})
+		c, err = backup.NewestAsOf(ctx, from, time.Time{})
 	}
 	if err != nil {
 		return nil, err
@@ -76,5 +76,5 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 	if err := node.FinishRestore(dir, c.Cluster, target.Epoch); err != nil {
 		return nil, err
 	}
-	return &Restored{c.Cluster, c.At, r}, nil
+	return &RestoreResult{c.Cluster, c.At, r}, nil
 }

@@ -17,29 +17,29 @@ func Chaos(ctx context.Context, con display.Console, cfg bench.ChaosConfig, dir 
 	if dir != "" {
 		dir = filepath.Join(dir, fmt.Sprint(cfg.Seed))
 	}
-	if cfg.Dir, cfg.Binary, err = prepare(dir, "chaos"); err != nil {
+	if cfg.Dir, cfg.Binary, err = prepareRunDir(dir, "chaos"); err != nil {
 		return nil, err
 	}
 	con.Notef("seed %d", cfg.Seed)
 	if res, err = bench.Chaos(ctx, cfg); err != nil {
-		return nil, kept(con, cfg.Dir, err)
+		return nil, noteKeptFiles(con, cfg.Dir, err)
 	}
 	if res.Passed() && !keep {
-		res.Dir, err = "", remove(cfg.Dir)
+		res.Dir, err = "", removeRunDir(cfg.Dir)
 	}
 	return res, err
 }
 
 // Recovery measures recovery times in dir. If dir is empty, it uses a temporary directory, which it removes unless the run had problems.
 func Recovery(ctx context.Context, con display.Console, cfg bench.RecoveryConfig, dir string) (res *bench.RecoveryResult, err error) {
-	if cfg.Dir, cfg.Binary, err = prepare(dir, "recovery"); err != nil {
+	if cfg.Dir, cfg.Binary, err = prepareRunDir(dir, "recovery"); err != nil {
 		return nil, err
 	}
 	if res, err = bench.Recovery(ctx, cfg); err != nil {
-		return nil, kept(con, cfg.Dir, err)
+		return nil, noteKeptFiles(con, cfg.Dir, err)
 	}
 	if dir == "" && len(res.Problems) == 0 {
-		res.Dir, err = "", remove(cfg.Dir)
+		res.Dir, err = "", removeRunDir(cfg.Dir)
 	}
 	return res, err
 }
@@ -47,7 +47,7 @@ func Recovery(ctx context.Context, con display.Console, cfg bench.RecoveryConfig
 // SmallDisk tests a node on a nearly full disk in cfg.Dir, or in a temporary directory if that is empty. It removes the directory if the
 // run passes, unless keep is set.
 func SmallDisk(ctx context.Context, con display.Console, cfg bench.SmallDiskConfig, keep bool) (res *bench.SmallDiskResult, err error) {
-	if cfg.Dir, cfg.Binary, err = prepare(cfg.Dir, "disk"); err != nil {
+	if cfg.Dir, cfg.Binary, err = prepareRunDir(cfg.Dir, "disk"); err != nil {
 		return nil, err
 	}
 	if res, err = bench.SmallDisk(ctx, cfg); err != nil {
@@ -55,18 +55,18 @@ func SmallDisk(ctx context.Context, con display.Console, cfg bench.SmallDiskConf
 		return nil, err
 	}
 	if res.Passed() && !keep {
-		res.Dir, err = "", remove(cfg.Dir)
+		res.Dir, err = "", removeRunDir(cfg.Dir)
 	}
 	return res, err
 }
 
 // ManyJobs measures a cluster with many jobs in dir. If dir is empty, it uses a temporary directory, which it removes unless the run fails.
 func ManyJobs(ctx context.Context, con display.Console, cfg bench.ManyJobsConfig, dir string) (res *bench.ManyJobsResult, err error) {
-	if cfg.Dir, cfg.Binary, err = prepare(dir, "jobs"); err != nil {
+	if cfg.Dir, cfg.Binary, err = prepareRunDir(dir, "jobs"); err != nil {
 		return nil, err
 	}
 	if res, err = bench.ManyJobs(ctx, cfg); err != nil {
-		return nil, kept(con, cfg.Dir, err)
+		return nil, noteKeptFiles(con, cfg.Dir, err)
 	}
 	if dir == "" {
 		_ = os.RemoveAll(cfg.Dir)
@@ -76,14 +76,14 @@ func ManyJobs(ctx context.Context, con display.Console, cfg bench.ManyJobsConfig
 
 // Backup measures the cost of backups in dir. If dir is empty, it uses a temporary directory, which it removes unless the run fails.
 func Backup(ctx context.Context, con display.Console, cfg bench.BackupConfig, dir string) (res *bench.BackupResult, err error) {
-	if cfg.Dir, cfg.Binary, err = prepare(dir, "backup"); err != nil {
+	if cfg.Dir, cfg.Binary, err = prepareRunDir(dir, "backup"); err != nil {
 		return nil, err
 	}
 	if res, err = bench.Backup(ctx, cfg); err == nil && !res.Run.Passed() {
 		err = fmt.Errorf("the run had %d problems, the first: %s: %w", len(res.Run.Problems), res.Run.Problems[0], tidemill.ErrCorrupt)
 	}
 	if err != nil {
-		return nil, kept(con, cfg.Dir, err)
+		return nil, noteKeptFiles(con, cfg.Dir, err)
 	}
 	if dir == "" {
 		res.Run.Dir = ""
@@ -92,8 +92,8 @@ func Backup(ctx context.Context, con display.Console, cfg bench.BackupConfig, di
 	return res, nil
 }
 
-// prepare creates the directory of a run, and returns it with the path of the program that the run's processes execute.
-func prepare(dir, name string) (_, binary string, err error) {
+// prepareRunDir creates the directory of a run, and returns it with the path of the program that the run's processes execute.
+func prepareRunDir(dir, name string) (_, binary string, err error) {
 	if binary, err = Executable(); err != nil {
 		return "", "", err
 	}
@@ -101,8 +101,8 @@ func prepare(dir, name string) (_, binary string, err error) {
 	return dir, binary, err
 }
 
-// kept tells the user that the logs and data of a failed run remain in dir, and returns err.
-func kept(con display.Console, dir string, err error) error {
+// noteKeptFiles tells the user that the logs and data of a failed run remain in dir, and returns err.
+func noteKeptFiles(con display.Console, dir string, err error) error {
 	con.Notef("logs and data are kept in %s", dir)
 	return err
 }

@@ -46,8 +46,8 @@ func PeersVenv(given string) (string, error) {
 	return filepath.Join(cache, "tidemill", "peers"), nil
 }
 
-// remove deletes the directory of a run.
-func remove(dir string) error {
+// removeRunDir deletes the directory of a run.
+func removeRunDir(dir string) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return fmt.Errorf("cannot remove the directory of the run: %w", patherr.Cause(err))
 	}

@@ -86,7 +86,7 @@ func (p *Target) JobNames(ctx context.Context) []string {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	list, err := Call(ctx, c, c.Jobs.List)
+	list, err := CallWithRetry(ctx, c, c.Jobs.List)
 	if err != nil {
 		return nil
 	}

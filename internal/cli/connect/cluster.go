@@ -20,9 +20,9 @@ type Cluster struct {
 	Conn    *grpc.ClientConn
 	Addr    string
 	cmd     link.Commander
-	Jobs    *api.Client     // client of the job service; use it through Call or CallJob
+	Jobs    *api.Client     // client of the job service; use it through CallWithRetry or CallJob
 	Judge   judge.Service   // client of the judge; use it through CallJudge
-	History quality.Service // client of the history service; use it through Call or CallJob
+	History quality.Service // client of the history service; use it through CallWithRetry or CallJob
 }
 
 // Connect returns a connection to the target's node. The caller closes it.
@@ -36,7 +36,7 @@ func (p *Target) Connect() (*Cluster, error) {
 		return nil, err
 	}
 	cmd := link.NewCommander(conn)
-	return &Cluster{conn, addr, cmd, api.NewClient(conn, Operator()), judge.NewClient(conn), quality.NewClient(conn, cmd)}, nil
+	return &Cluster{conn, addr, cmd, api.NewClient(conn, UserName()), judge.NewClient(conn), quality.NewClient(conn, cmd)}, nil
 }
 
 // Close closes the connection.
@@ -50,7 +50,7 @@ func (c *Cluster) Command(ctx context.Context, job, verb string, args map[string
 	if args == nil {
 		args = map[string]string{}
 	}
-	args["by"] = Operator()
+	args["by"] = UserName()
 	data, err := WhileNotReady(ctx, ReadyTimeout, func() ([]byte, error) { return c.cmd.Command(ctx, job, verb, args) })
 	if err != nil {
 		return c.AddRemedy(ctx, err)
@@ -64,8 +64,8 @@ func (c *Cluster) Command(ctx context.Context, job, verb string, args map[string
 	return nil
 }
 
-// Call runs f with a time limit, and retries while the cluster has no leader. It adds a remedy to connection errors.
-func Call[T any](ctx context.Context, c *Cluster, f func(ctx context.Context) (T, error)) (T, error) {
+// CallWithRetry runs f with a time limit, and retries while the cluster has no leader. It adds a remedy to connection errors.
+func CallWithRetry[T any](ctx context.Context, c *Cluster, f func(ctx context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	v, err := WhileNotReady(ctx, ReadyTimeout, func() (T, error) { return f(ctx) })
@@ -75,10 +75,10 @@ func Call[T any](ctx context.Context, c *Cluster, f func(ctx context.Context) (T
 	return v, err
 }
 
-// CallJob calls f with the name of a job or model. As in Call, it applies a time limit and retries while the cluster
+// CallJob calls f with the name of a job or model. As in CallWithRetry, it applies a time limit and retries while the cluster
 // has no leader.
 func CallJob[T any](ctx context.Context, c *Cluster, job string, f func(ctx context.Context, job string) (T, error)) (T, error) {
-	return Call(ctx, c, func(ctx context.Context) (T, error) { return f(ctx, job) })
+	return CallWithRetry(ctx, c, func(ctx context.Context) (T, error) { return f(ctx, job) })
 }
 
 // CallJudge runs f, a call to the judge's service, with a time limit, and retries while the cluster has no leader. If
@@ -98,5 +98,5 @@ func CallJudge[T any](ctx context.Context, c *Cluster, verb string, args map[str
 
 // AddRemedy adds a remedy to err if the node could not be reached.
 func (c *Cluster) AddRemedy(ctx context.Context, err error) error {
-	return Unreachable(ctx, err, "node", c.Addr, "--server")
+	return ExplainUnreachable(ctx, err, "node", c.Addr, "--server")
 }

@@ -38,7 +38,7 @@ func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error)
 		url = "nats://" + node.DefaultStream
 	}
 	own := url == info.Stream
-	url, access, err := broker.Address(url, access)
+	url, access, err := broker.ParseAddresses(url, access)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error)
 		return nil, err
 	}
 	if own := p.OnlyRights(); errors.Is(err, tidemill.ErrDenied) && len(own) > 0 && access == (broker.Access{}) {
-		return nil, own.Lacks("the role admin (the stream's own port ignores rights; produce and delete reach a node with --server instead)")
+		return nil, own.DeniedError("the role admin (the stream's own port ignores rights; produce and delete reach a node with --server instead)")
 	}
 	if errors.Is(err, tidemill.ErrDenied) {
 		return nil, fmt.Errorf("%w; see --stream-user and the other NATS flags", err)

@@ -120,8 +120,8 @@ func (p *Target) Dial(addr string) (*grpc.ClientConn, error) {
 	return rpc.Dial(addr, cfg)
 }
 
-// Operator returns the name of the user who runs the command.
-func Operator() string {
+// UserName returns the name of the user who runs the command.
+func UserName() string {
 	if u, err := user.Current(); err == nil && u.Username != "" {
 		return u.Username
 	}
@@ -131,9 +131,9 @@ func Operator() string {
 	return "unknown"
 }
 
-// Unreachable replaces a failure to connect with an error that names the address and a remedy. It returns other errors
+// ExplainUnreachable replaces a failure to connect with an error that names the address and a remedy. It returns other errors
 // unchanged.
-func Unreachable(ctx context.Context, err error, who, addr, flag string) error {
+func ExplainUnreachable(ctx context.Context, err error, who, addr, flag string) error {
 	var wire *rpc.Error
 	if ctx.Err() != nil || !errors.Is(err, tidemill.ErrUnavailable) || !errors.As(err, &wire) {
 		return err

@@ -18,7 +18,7 @@ import (
 // OnlyRights returns the permissions that the command's TLS certificate lists. It returns nil if the certificate has a
 // role that may connect directly to the embedded stream.
 func (p *Target) OnlyRights() rights.Set {
-	own, _, err := p.Security.Own()
+	own, _, err := p.Security.ReadOwnCert()
 	if err != nil || slices.ContainsFunc(own.Roles, func(role string) bool { return role != rpc.RoleClient }) {
 		return nil // Dial reports an unusable certificate later
 	}
@@ -80,7 +80,7 @@ func (p *Target) DeleteTopic(ctx context.Context, stream source.Stream, topic so
 }
 
 // ConfigureTopic applies settings to a topic of stream, through the node if possible so that the audit log records them.
-func (p *Target) ConfigureTopic(ctx context.Context, stream source.Stream, t source.Topic, s topics.Settings) error {
+func (p *Target) ConfigureTopic(ctx context.Context, stream source.Stream, t source.Topic, s topics.TopicChanges) error {
 	topic, err := t.Info(ctx)
 	if err != nil {
 		return err

@@ -25,10 +25,10 @@ func (c Console) Notef(format string, args ...any) {
 }
 
 // NewBar returns a progress bar on c.Terminal.
-func (c Console) NewBar() *Bar { return &Bar{w: c.Terminal, width: c.Width} }
+func (c Console) NewBar() *ProgressBar { return &ProgressBar{w: c.Terminal, width: c.Width} }
 
-// Bar is a progress line that is redrawn in place on a terminal. Without a terminal it prints nothing.
-type Bar struct {
+// ProgressBar is a progress line that is redrawn in place on a terminal. Without a terminal it prints nothing.
+type ProgressBar struct {
 	w     io.Writer
 	width int
 	last  time.Time
@@ -37,11 +37,11 @@ type Bar struct {
 
 // Show redraws the line, at most ten times a second. part is the completed fraction in [0, 1], or negative if that is
 // unknown.
-func (b *Bar) Show(part float64, text string) {
+func (b *ProgressBar) Show(part float64, text string) {
 	if b.w == nil || time.Since(b.last) < 100*time.Millisecond {
 		return
 	}
-	b.last, b.shown, text = time.Now(), true, Cell(text)
+	b.last, b.shown, text = time.Now(), true, EscapeCell(text)
 	if part >= 0 {
 		const cells = 24
 		full := int(min(part, 1) * cells)
@@ -51,7 +51,7 @@ func (b *Bar) Show(part float64, text string) {
 }
 
 // Done removes the line.
-func (b *Bar) Done() {
+func (b *ProgressBar) Done() {
 	if b.shown {
 		fmt.Fprint(b.w, "\r\x1b[2K")
 		b.shown = false

@@ -11,8 +11,8 @@ import (
 // screen, set its title or hide text. The escapes have the form \u001b, so JSON output still decodes to the same value.
 type Escaper struct{ W io.Writer }
 
-// Raw returns the underlying writer of an Escaper, or w itself. It is for binary output and for drawing on a terminal.
-func Raw(w io.Writer) io.Writer {
+// UnescapedWriter returns the underlying writer of an Escaper, or w itself. It is for binary output and for drawing on a terminal.
+func UnescapedWriter(w io.Writer) io.Writer {
 	if p, ok := w.(Escaper); ok {
 		return p.W
 	}
@@ -44,8 +44,8 @@ func isControl(r rune) bool {
 // escapeControls escapes the control characters of a text.
 func escapeControls(s string) string { return escape(s, isControl) }
 
-// Cell escapes the control characters, tabs and newlines of s, so that it stays in its line and column.
-func Cell(s string) string {
+// EscapeCell escapes the control characters, tabs and newlines of s, so that it stays in its line and column.
+func EscapeCell(s string) string {
 	return escape(s, func(r rune) bool { return r == '\n' || r == '\t' || isControl(r) })
 }
 

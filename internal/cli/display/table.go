@@ -20,19 +20,19 @@ const (
 )
 
 // Table prints rows in aligned columns. header holds the column names, separated by spaces. Spaces before the first name indent it,
-// and the first cell of each row should then begin with the same spaces. See Grid for tables that are too wide.
+// and the first cell of each row should then begin with the same spaces. See PrintTable for tables that are too wide.
 func Table(w io.Writer, header string, rows [][]string) {
 	names := strings.Fields(header)
 	names[0] = indentOf(header) + names[0]
-	Grid(w, names, rows)
+	PrintTable(w, names, rows)
 }
 
-// Grid prints a header and rows in aligned columns of at most Width characters in total, without dropping any cell's text. A nil header is
+// PrintTable prints a header and rows in aligned columns of at most Width characters in total, without dropping any cell's text. A nil header is
 // not printed.
 //
 // If the table is too wide and its last column holds sentences, they are wrapped. If that is not enough, the table is split into
 // several tables that each repeat the first column.
-func Grid(w io.Writer, header []string, rows [][]string) {
+func PrintTable(w io.Writer, header []string, rows [][]string) {
 	rewrite := func(s string) string { return s }
 	if r, ok := w.(Rewriter); ok { // rewriting changes the width of a cell, so apply it before the layout
 		w, rewrite = r.W, r.Rewrite
@@ -48,8 +48,8 @@ func Grid(w io.Writer, header []string, rows [][]string) {
 	for i, row := range rows {
 		cells[i] = make([]string, n)
 		for k, text := range row {
-			cells[i][k] = rewrite(Cell(text))
-			widths[k] = max(widths[k], length(cells[i][k]))
+			cells[i][k] = rewrite(EscapeCell(text))
+			widths[k] = max(widths[k], runeCount(cells[i][k]))
 			sentences = sentences || k == n-1 && strings.Contains(text, " ")
 		}
 	}
@@ -58,12 +58,12 @@ func Grid(w io.Writer, header []string, rows [][]string) {
 	}
 
 	// Drop an empty last column if the table is too wide, rather than split the table for a heading alone.
-	if header != nil && n > 1 && span(widths) > Width && !slices.ContainsFunc(cells[1:], func(row []string) bool { return row[n-1] != "" }) {
+	if header != nil && n > 1 && totalWidth(widths) > Width && !slices.ContainsFunc(cells[1:], func(row []string) bool { return row[n-1] != "" }) {
 		n, widths, sentences = n-1, widths[:n-1], false
 	}
 
 	var notes []string // cells of the last column, if they are printed below their rows
-	if room := Width - span(widths[:n-1]) - gap; sentences && n > 1 && widths[n-1] > room {
+	if room := Width - totalWidth(widths[:n-1]) - gap; sentences && n > 1 && widths[n-1] > room {
 		widths[n-1] = room
 		if room < minText {
 			for i := range cells {
@@ -75,7 +75,7 @@ func Grid(w io.Writer, header []string, rows [][]string) {
 			}
 		}
 	}
-	parts := split(widths)
+	parts := splitColumns(widths)
 	for p, columns := range parts {
 		if p > 0 {
 			fmt.Fprintln(w)
@@ -84,7 +84,7 @@ func Grid(w io.Writer, header []string, rows [][]string) {
 			printRow(w, row, columns, widths)
 			if p == len(parts)-1 && notes != nil && notes[i] != "" {
 				indent := indentOf(row[0]) + "    "
-				for _, line := range fit(notes[i], max(minText, Width-len(indent))) {
+				for _, line := range wrapCell(notes[i], max(minText, Width-len(indent))) {
 					fmt.Fprintln(w, indent+line)
 				}
 			}
@@ -92,9 +92,9 @@ func Grid(w io.Writer, header []string, rows [][]string) {
 	}
 }
 
-// split divides the columns into parts that fit Width, and returns the indices of each part's columns. It reduces the width of a column
+// splitColumns divides the columns into parts that fit Width, and returns the indices of each part's columns. It reduces the width of a column
 // that does not fit even in a part of its own.
-func split(widths []int) [][]int {
+func splitColumns(widths []int) [][]int {
 	var key []int
 	start := 0
 	if widths[0] <= maxKey {
@@ -115,7 +115,7 @@ func split(widths []int) [][]int {
 func printRow(w io.Writer, row []string, columns, widths []int) {
 	wrapped, height := make([][]string, len(columns)), 1
 	for i, k := range columns {
-		wrapped[i] = fit(row[k], widths[k])
+		wrapped[i] = wrapCell(row[k], widths[k])
 		height = max(height, len(wrapped[i]))
 	}
 	for y := range height {
@@ -131,8 +131,8 @@ func printRow(w io.Writer, row []string, columns, widths []int) {
 	}
 }
 
-// fit wraps text into lines of at most width characters. Unlike Wrap, it also splits a word that is too long.
-func fit(text string, width int) (lines []string) {
+// wrapCell wraps text into lines of at most width characters. Unlike Wrap, it also splits a word that is too long.
+func wrapCell(text string, width int) (lines []string) {
 	for _, line := range Wrap(text, width) {
 		for r := []rune(line); len(r) > 0; r = r[min(len(r), width):] {
 			lines = append(lines, string(r[:min(len(r), width)]))
@@ -141,8 +141,8 @@ func fit(text string, width int) (lines []string) {
 	return lines
 }
 
-// span returns the total width of columns, including the gaps between them.
-func span(widths []int) int {
+// totalWidth returns the total width of columns, including the gaps between them.
+func totalWidth(widths []int) int {
 	total := -gap
 	for _, w := range widths {
 		total += w + gap
@@ -152,4 +152,4 @@ func span(widths []int) int {
 
 func indentOf(s string) string { return s[:len(s)-len(strings.TrimLeft(s, " "))] }
 
-func length(s string) int { return utf8.RuneCountInString(s) }
+func runeCount(s string) int { return utf8.RuneCountInString(s) }

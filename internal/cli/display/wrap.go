@@ -13,19 +13,19 @@ var suggestedCommand = regexp.MustCompile("(?:: |[(`])(\\S*tidemill [a-z][^`),;]
 // Wrap breaks text into lines of at most width characters. It breaks only at spaces, so a longer word gets a longer line. A suggested
 // command stays on one line if it fits, so that it can be copied.
 func Wrap(text string, width int) []string {
-	if length(text) <= width {
+	if runeCount(text) <= width {
 		return []string{text}
 	}
 	const glue = "\x00" // placeholder for a space at which no line may end
 	for _, m := range suggestedCommand.FindAllStringSubmatchIndex(text, -1) {
-		if command := text[m[2]:m[3]]; length(command)+4 <= width { // leave room for the punctuation around the command
+		if command := text[m[2]:m[3]]; runeCount(command)+4 <= width { // leave room for the punctuation around the command
 			text = text[:m[2]] + strings.ReplaceAll(command, " ", glue) + text[m[3]:]
 		}
 	}
 	var lines []string
 	for _, word := range strings.Split(text, " ") {
 		word = strings.ReplaceAll(word, glue, " ")
-		if last := len(lines) - 1; last >= 0 && length(lines[last])+1+length(word) <= width {
+		if last := len(lines) - 1; last >= 0 && runeCount(lines[last])+1+runeCount(word) <= width {
 			lines[last] += " " + word
 		} else {
 			lines = append(lines, word)
@@ -40,14 +40,14 @@ func Paragraph(w io.Writer, prefix, text string) {
 		w, text = r.W, r.Rewrite(text)
 	}
 	for part := range strings.SplitSeq(text, "\n") {
-		for _, line := range Wrap(part, Width-length(prefix)) {
+		for _, line := range Wrap(part, Width-runeCount(prefix)) {
 			fmt.Fprintln(w, strings.TrimRight(prefix+line, " "))
-			prefix = strings.Repeat(" ", length(prefix))
+			prefix = strings.Repeat(" ", runeCount(prefix))
 		}
 	}
 }
 
-// Rewriter is a writer that passes the text of each write through Rewrite. Table, Grid and Paragraph apply Rewrite before they
+// Rewriter is a writer that passes the text of each write through Rewrite. Table, PrintTable and Paragraph apply Rewrite before they
 // break lines.
 type Rewriter struct {
 	W       io.Writer

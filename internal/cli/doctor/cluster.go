@@ -26,20 +26,20 @@ var builtIn = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 // synchronized clocks, but recorded times would mislead readers.
 const skew = 2 * time.Second
 
-// cluster connects to a node, and checks the cluster's leader, members and jobs.
-func (e *exam) cluster(ctx context.Context) {
+// checkCluster connects to a node, and checks the cluster's leader, members and jobs.
+func (e *checker) checkCluster(ctx context.Context) {
 	addr := e.cfg.RPC
 	switch {
 	case addr != "":
 	case e.running && e.known:
 		addr = e.info.RPC
 	default:
-		e.note("node", Warn, "no node runs in this data directory", "start one with `tidemill start`, or name one with --server")
+		e.addFinding("node", Warn, "no node runs in this data directory", "start one with `tidemill start`, or name one with --server")
 		return
 	}
 	conn, err := e.cfg.Dial(addr)
 	if err != nil {
-		e.note("node", Fail, "cannot connect: %v", "check --server and the certificates", err)
+		e.addFinding("node", Fail, "cannot connect: %v", "check --server and the certificates", err)
 		return
 	}
 	defer conn.Close()
@@ -48,25 +48,25 @@ func (e *exam) cluster(ctx context.Context) {
 	switch {
 	case err == nil:
 	case errors.Is(err, tidemill.ErrNotReady):
-		e.note("node", OK, "answers", "")
-		e.note("leader", Fail, "no trainer leads: %v", "wait a few seconds; if that does not help, start a node with role trainer", err)
+		e.addFinding("node", OK, "answers", "")
+		e.addFinding("leader", Fail, "no trainer leads: %v", "wait a few seconds; if that does not help, start a node with role trainer", err)
 		return
 	case errors.Is(err, tidemill.ErrDenied):
-		e.note("node", Warn, "it answers, but shows the cluster only to certificates with the role admin", "give such a certificate with --tls-cert and --tls-key")
+		e.addFinding("node", Warn, "it answers, but shows the cluster only to certificates with the role admin", "give such a certificate with --tls-cert and --tls-key")
 		return
 	default:
-		e.note("node", Fail, "no answer: %v", "check that it runs, its address (--server) and the certificates (--tls-ca)", err)
+		e.addFinding("node", Fail, "no answer: %v", "check that it runs, its address (--server) and the certificates (--tls-ca)", err)
 		return
 	}
-	e.note("node", OK, "answers", "")
-	e.note("leader", OK, "a trainer leads", "")
+	e.addFinding("node", OK, "answers", "")
+	e.addFinding("leader", OK, "a trainer leads", "")
 	members, err := withTimeout(ctx, api.Members)
 	if err != nil {
-		e.note("members", Warn, "cannot list the members: %v", "check whether the nodes run another release", err)
+		e.addFinding("members", Warn, "cannot list the members: %v", "check whether the nodes run another release", err)
 		return
 	}
-	e.members(members)
-	e.reach(members)
+	e.checkRoles(members)
+	e.checkConnectivity(members)
 	for _, j := range all {
 		// Fetch each running job separately, because only Get checks its snapshots for gaps; List does not.
 		if !tidemill.JobOver(j.State) {
@@ -74,13 +74,13 @@ func (e *exam) cluster(ctx context.Context) {
 				j = whole
 			}
 		}
-		e.job(&j)
+		e.checkJob(&j)
 	}
-	e.editions(all)
+	e.reportEditions(all)
 }
 
-// editions lists the jobs by their edition of the rules.
-func (e *exam) editions(all []jobs.Status) {
+// reportEditions lists the jobs by their edition of the rules.
+func (e *checker) reportEditions(all []jobs.Status) {
 	const mostNamed = 5
 	by := map[string][]string{}
 	for i := range all {
@@ -98,12 +98,12 @@ func (e *exam) editions(all []jobs.Status) {
 		parts = append(parts, fmt.Sprintf("edition %s: %s", edition, names))
 	}
 	if len(parts) > 0 {
-		e.note("editions", OK, "%s; the newest is %d", "", strings.Join(parts, "; "), tidemill.RulesNow)
+		e.addFinding("editions", OK, "%s; the newest is %d", "", strings.Join(parts, "; "), tidemill.RulesNow)
 	}
 }
 
 // requestMetrics requests /metrics from the node in the data directory. The response's Date header has the node's time.
-func (e *exam) requestMetrics(ctx context.Context, method string) (*http.Response, error) {
+func (e *checker) requestMetrics(ctx context.Context, method string) (*http.Response, error) {
 	transport, scheme := &http.Transport{DisableKeepAlives: true}, "http"
 	if e.cfg.Security.TLS() {
 		config, err := e.cfg.Security.ClientTLS()
@@ -129,8 +129,8 @@ func withTimeout[T any](ctx context.Context, f func(context.Context) (T, error))
 	return f(ctx)
 }
 
-// members verifies that the cluster has a node for every role.
-func (e *exam) members(members []wire.Session) {
+// checkRoles verifies that the cluster has a node for every role.
+func (e *checker) checkRoles(members []wire.Session) {
 	var roles []string
 	for _, m := range members {
 		roles = append(roles, m.Roles...)
@@ -146,65 +146,65 @@ func (e *exam) members(members []wire.Session) {
 		}
 	}
 	if len(lacking) > 0 {
-		e.note("members", Warn, "%s, none with role %s", "start a node with that role", nodes, strings.Join(lacking, " or "))
+		e.addFinding("members", Warn, "%s, none with role %s", "start a node with that role", nodes, strings.Join(lacking, " or "))
 	} else {
-		e.note("members", OK, "%s, all roles present", "", nodes)
+		e.addFinding("members", OK, "%s, all roles present", "", nodes)
 	}
 	if mixed := jobrecord.MixedReleases(members); mixed != "" {
-		e.note("releases", Warn, "%s", "finish the upgrade: restart the older nodes with the newer program", mixed)
+		e.addFinding("releases", Warn, "%s", "finish the upgrade: restart the older nodes with the newer program", mixed)
 	}
 }
 
-// reach adds a finding for the pairs of members that cannot connect to each other.
-func (e *exam) reach(members []wire.Session) {
-	for _, b := range jobrecord.Blocked(members) {
+// checkConnectivity adds a finding for the pairs of members that cannot connect to each other.
+func (e *checker) checkConnectivity(members []wire.Session) {
+	for _, b := range jobrecord.UnreachablePairs(members) {
 		if b.To == wire.StoreNode {
-			e.note("network", Warn, "node %s (%s) cannot connect to the node that hosts the object store", "open its RPC port between the two machines; the first node's log has the address", b.From, b.FromAddr)
+			e.addFinding("network", Warn, "node %s (%s) cannot connect to the node that hosts the object store", "open its RPC port between the two machines; the first node's log has the address", b.From, b.FromAddr)
 			continue
 		}
-		e.note("network", Warn, "node %s (%s) cannot connect to node %s at %s", "open that port between the two machines; check firewalls, routes and --advertise", b.From, b.FromAddr, b.To, b.ToAddr)
+		e.addFinding("network", Warn, "node %s (%s) cannot connect to node %s at %s", "open that port between the two machines; check firewalls, routes and --advertise", b.From, b.FromAddr, b.To, b.ToAddr)
 	}
 }
 
-// job reports the problems of a job or pipe.
-func (e *exam) job(j *jobs.Status) {
+// checkJob reports the problems of a job or pipe.
+func (e *checker) checkJob(j *jobs.Status) {
 	check := "job " + j.Job
 	problems := j.ListProblems()
 	if len(problems) == 0 {
-		e.note(check, OK, "%s", "", j.State)
+		e.addFinding(check, OK, "%s", "", j.State)
 	}
 	for _, p := range problems {
 		status := Warn
 		if p.Severity == wire.SeverityError {
 			status = Fail
 		}
-		e.note(check, status, "%s", p.Remedy, p.What)
+		e.addFinding(check, status, "%s", p.Remedy, p.What)
 	}
 }
 
-// clock verifies that this machine's time is plausible, and compares it with the node's time if the node answers.
-func (e *exam) clock(ctx context.Context) {
+// checkClock verifies that this machine's time is plausible, and compares it with the node's time if the node answers.
+func (e *checker) checkClock(ctx context.Context) {
 	now := e.cfg.Now()
 	if now.Before(builtIn) {
-		e.note("clock", Fail, "the time is %s, which is in the past", "set the clock, and synchronize it with NTP", timetext.Format(now))
+		e.addFinding("clock", Fail, "the time is %s, which is in the past", "set the clock, and synchronize it with NTP", timetext.Format(now))
 		return
 	}
 	if !e.running || e.info.HTTP == "" {
-		e.note("clock", OK, "%s", "", timetext.Format(now))
+		e.addFinding("clock", OK, "%s", "", timetext.Format(now))
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	resp, err := e.requestMetrics(ctx, http.MethodHead)
 	if err != nil {
-		e.note("clock", OK, "%s; the node's clock could not be read", "", timetext.Format(now))
+		e.addFinding("clock", OK, "%s; the node's clock could not be read", "", timetext.Format(now))
 		return
 	}
 	resp.Body.Close()
 	// The header has a resolution of one second.
 	if at, err := http.ParseTime(resp.Header.Get("Date")); err == nil && now.Sub(at).Abs() > skew+time.Second {
-		e.note("clock", Warn, "differs from the node's clock by %v", "synchronize the clocks with NTP", now.Sub(at).Round(time.Second))
+		e.addFinding("clock", Warn, "differs from the node's clock by %v", "synchronize the clocks with NTP", now.Sub(at).Round(time.Second))
 		return
 	}
-	e.note("clock", OK, "%s, in agreement with the node", "", timetext.Format(now))
+	e.addFinding("clock", OK, "%s, in agreement with the node", "", timetext.Format(now))
 }

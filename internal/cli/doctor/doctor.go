@@ -53,21 +53,21 @@ func Examine(ctx context.Context, cfg Config) []Finding {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	e := &exam{cfg: cfg}
-	e.engines()
-	e.directory()
-	e.disk(ctx)
-	e.ports()
-	e.certificate()
-	e.copies(ctx)
-	e.stream(ctx)
-	e.cluster(ctx)
-	e.clock(ctx)
+	e := &checker{cfg: cfg}
+	e.checkEngines()
+	e.checkDataDir()
+	e.checkDisk(ctx)
+	e.checkPorts()
+	e.checkCertificate()
+	e.checkStreamCopy(ctx)
+	e.checkTopicSpace(ctx)
+	e.checkCluster(ctx)
+	e.checkClock(ctx)
 	return e.found
 }
 
-// exam holds the state of one call of Examine.
-type exam struct {
+// checker holds the state of one call of Examine.
+type checker struct {
 	cfg     Config
 	found   []Finding
 	info    node.Info // addresses of the node that uses or last used the data directory
@@ -76,6 +76,6 @@ type exam struct {
 	running bool      // whether a process holds the data directory's lock
 }
 
-func (e *exam) note(check string, s Status, detail, remedy string, args ...any) {
+func (e *checker) addFinding(check string, s Status, detail, remedy string, args ...any) {
 	e.found = append(e.found, Finding{Check: check, Status: s, Detail: errtext.WithoutKind(fmt.Sprintf(detail, args...)), Remedy: remedy})
 }

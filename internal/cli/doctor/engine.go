@@ -8,9 +8,9 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 )
 
-// engines reports which compute engines this program has, and whether they load. A missing engine is not a fault,
+// checkEngines reports which compute engines this program has, and whether they load. A missing engine is not a fault,
 // because only jobs that request it are refused. A GPU that is present but cannot run a kernel is a warning.
-func (e *exam) engines() {
+func (e *checker) checkEngines() {
 	for _, d := range model.Engines() {
 		check := "engine " + d.Name
 		var in *tidemill.InputError
@@ -20,22 +20,22 @@ func (e *exam) engines() {
 		}
 		for _, err := range faults {
 			if errors.As(err, &in) {
-				e.note(check, Warn, "%s", in.Remedy, in.What)
+				e.addFinding(check, Warn, "%s", in.Remedy, in.What)
 			}
 		}
 		switch {
 		case len(faults) > 0 && len(faults) >= len(d.Devices): // add nothing, because every device has a warning already
 		case errors.As(d.Err, &in):
-			e.note(check, OK, "not available, and needed only by jobs that request it: %s", "", in.What)
+			e.addFinding(check, OK, "not available, and needed only by jobs that request it: %s", "", in.What)
 		case d.Err != nil:
-			e.note(check, OK, "not available, and needed only by jobs that request it: %v", "", d.Err)
+			e.addFinding(check, OK, "not available, and needed only by jobs that request it: %v", "", d.Err)
 		case len(d.Devices) > 0:
-			e.note(check, OK, "%s; a test kernel ran on %d of %d; driver for CUDA %s, numerics %s", "",
+			e.addFinding(check, OK, "%s; a test kernel ran on %d of %d; driver for CUDA %s, numerics %s", "",
 				strings.Join(d.Devices, "; "), len(d.Devices)-len(faults), len(d.Devices), d.Version, strings.Join(d.Profiles, ", "))
 		case d.Version != "":
-			e.note(check, OK, "version %s, numerics %s", "", d.Version, strings.Join(d.Profiles, ", "))
+			e.addFinding(check, OK, "version %s, numerics %s", "", d.Version, strings.Join(d.Profiles, ", "))
 		default:
-			e.note(check, OK, "numerics %s", "", strings.Join(d.Profiles, ", "))
+			e.addFinding(check, OK, "numerics %s", "", strings.Join(d.Profiles, ", "))
 		}
 	}
 }

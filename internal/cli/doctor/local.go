@@ -25,34 +25,34 @@ const (
 	verySlowSync = 200 * time.Millisecond
 )
 
-// directory examines the data directory and its lock.
-func (e *exam) directory() {
+// checkDataDir examines the data directory and its lock.
+func (e *checker) checkDataDir() {
 	const check = "data directory"
 	dir := e.cfg.DataDir
 	st, err := os.Stat(dir)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		e.fresh(check)
+		e.checkNewDataDir(check)
 		return
 	case err != nil:
-		e.note(check, Fail, "it cannot be read: %v", "check its owner and permissions, or choose another with --data-dir", patherr.Cause(err))
+		e.addFinding(check, Fail, "it cannot be read: %v", "check its owner and permissions, or choose another with --data-dir", patherr.Cause(err))
 		return
 	case !st.IsDir():
-		e.note(check, Fail, "it is a file", "choose another with --data-dir")
+		e.addFinding(check, Fail, "it is a file", "choose another with --data-dir")
 		return
 	}
 	if node.CheckRestore(dir) != nil {
-		e.note(check, Fail, "it holds an incomplete restore", "wait for `tidemill restore` if it is running, and otherwise run it again")
+		e.addFinding(check, Fail, "it holds an incomplete restore", "wait for `tidemill restore` if it is running, and otherwise run it again")
 		return
 	}
 	if i, err := node.ReadInfo(dir); err == nil {
 		e.info, e.known = i, true
 	} else if !errors.Is(err, tidemill.ErrNotFound) {
-		e.note(check, Warn, "node.json cannot be read", "the next start rewrites it; until then, give --server")
+		e.addFinding(check, Warn, "node.json cannot be read", "the next start rewrites it; until then, give --server")
 	}
 	f, err := os.CreateTemp(dir, ".doctor-")
 	if err != nil {
-		e.note(check, Fail, "files cannot be created in it: %v", "check its owner, permissions and the disk", patherr.Cause(err))
+		e.addFinding(check, Fail, "files cannot be created in it: %v", "check its owner, permissions and the disk", patherr.Cause(err))
 		return
 	}
 	f.Close()
@@ -64,27 +64,27 @@ func (e *exam) directory() {
 		case errors.Is(err, tidemill.ErrExists):
 			e.running = true
 		case err != nil:
-			e.note(check, Fail, "it cannot be locked: %v", "use a local disk: network file systems without locks are not safe", err)
+			e.addFinding(check, Fail, "it cannot be locked: %v", "use a local disk: network file systems without locks are not safe", err)
 			return
 		default:
 			_ = unlock()
 		}
 	}
-	if !e.format(check, filepath.Join(dir, "store", "FORMAT")) {
+	if !e.checkStoreFormat(check, filepath.Join(dir, "store", "FORMAT")) {
 		return
 	}
 	switch {
 	case e.running && e.known:
-		e.note(check, OK, "in use by node %s, process %d", "", e.info.ID, e.info.PID)
+		e.addFinding(check, OK, "in use by node %s, process %d", "", e.info.ID, e.info.PID)
 	case e.running:
-		e.note(check, OK, "in use by a process", "")
+		e.addFinding(check, OK, "in use by a process", "")
 	default:
-		e.note(check, OK, "writable and not in use", "")
+		e.addFinding(check, OK, "writable and not in use", "")
 	}
 }
 
-// fresh examines a data directory that does not exist yet, and verifies that it can be created.
-func (e *exam) fresh(check string) {
+// checkNewDataDir examines a data directory that does not exist yet, and verifies that it can be created.
+func (e *checker) checkNewDataDir(check string) {
 	parent := filepath.Dir(e.cfg.DataDir)
 	for {
 		st, err := os.Stat(parent)
@@ -95,20 +95,20 @@ func (e *exam) fresh(check string) {
 			parent = up
 			continue
 		}
-		e.note(check, Fail, "it does not exist and cannot be created", "choose another with --data-dir")
+		e.addFinding(check, Fail, "it does not exist and cannot be created", "choose another with --data-dir")
 		return
 	}
 	probe, err := os.MkdirTemp(parent, ".doctor-")
 	if err != nil {
-		e.note(check, Fail, "it does not exist and cannot be created: %v", "choose another with --data-dir", patherr.Cause(err))
+		e.addFinding(check, Fail, "it does not exist and cannot be created: %v", "choose another with --data-dir", patherr.Cause(err))
 		return
 	}
 	os.Remove(probe)
-	e.note(check, OK, "it does not exist yet; the first start creates it", "")
+	e.addFinding(check, OK, "it does not exist yet; the first start creates it", "")
 }
 
-// format reports whether this program can read the object store's format, and adds a finding if it cannot.
-func (e *exam) format(check, file string) bool {
+// checkStoreFormat reports whether this program can read the object store's format, and adds a finding if it cannot.
+func (e *checker) checkStoreFormat(check, file string) bool {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, os.ErrNotExist) {
 		return true // the directory has no store yet
@@ -116,17 +116,17 @@ func (e *exam) format(check, file string) bool {
 	n, perr := strconv.Atoi(strings.TrimSpace(string(b)))
 	switch {
 	case err != nil || perr != nil:
-		e.note(check, Fail, "the store's format cannot be read", "restore the store from a backup, or choose another --data-dir")
+		e.addFinding(check, Fail, "the store's format cannot be read", "restore the store from a backup, or choose another --data-dir")
 	case n > fileblob.Format:
-		e.note(check, Fail, "the store has format %d; this program reads up to %d", "use a newer tidemill", n, fileblob.Format)
+		e.addFinding(check, Fail, "the store has format %d; this program reads up to %d", "use a newer tidemill", n, fileblob.Format)
 	default:
 		return true
 	}
 	return false
 }
 
-// disk examines the disk's free space and the latency of a flush.
-func (e *exam) disk(ctx context.Context) {
+// checkDisk examines the disk's free space and the latency of a flush.
+func (e *checker) checkDisk(ctx context.Context) {
 	dir := e.cfg.DataDir
 	for {
 		if st, err := os.Stat(dir); err == nil && st.IsDir() {
@@ -140,34 +140,34 @@ func (e *exam) disk(ctx context.Context) {
 	}
 	if free, total, ok := diskspace.Disk(dir); ok {
 		gib := float64(free) / (1 << 30)
-		switch spare := diskspace.Spare(total, free); {
+		switch spare := diskspace.HeadroomBytes(total, free); {
 		case free < spare/2:
-			e.note("disk space", Fail, "%.1f GiB free, too little for snapshots and versions", "free disk space, or move --data-dir to another disk", gib)
+			e.addFinding("disk space", Fail, "%.1f GiB free, too little for snapshots and versions", "free disk space, or move --data-dir to another disk", gib)
 		case free < 2*spare:
-			e.note("disk space", Warn, "%.1f GiB free; the stream stops growing at %.1f GiB free", "free disk space, or move --data-dir to another disk", gib, float64(spare)/(1<<30))
+			e.addFinding("disk space", Warn, "%.1f GiB free; the stream stops growing at %.1f GiB free", "free disk space, or move --data-dir to another disk", gib, float64(spare)/(1<<30))
 		default:
-			e.note("disk space", OK, "%.1f GiB free", "", gib)
+			e.addFinding("disk space", OK, "%.1f GiB free", "", gib)
 		}
 	}
 	if !e.usable {
 		return
 	}
-	took, err := flush(ctx, dir)
+	took, err := medianFlushTime(ctx, dir)
 	const remedy = "use a local SSD: every acknowledged append waits for a flush"
 	switch {
 	case err != nil:
-		e.note("disk flush", Fail, "a file cannot be flushed: %v", "check the disk", patherr.Cause(err))
+		e.addFinding("disk flush", Fail, "a file cannot be flushed: %v", "check the disk", patherr.Cause(err))
 	case took > verySlowSync:
-		e.note("disk flush", Fail, "%v each", remedy, took.Round(time.Millisecond))
+		e.addFinding("disk flush", Fail, "%v each", remedy, took.Round(time.Millisecond))
 	case took > slowSync:
-		e.note("disk flush", Warn, "%v each", remedy, took.Round(time.Millisecond))
+		e.addFinding("disk flush", Warn, "%v each", remedy, took.Round(time.Millisecond))
 	default:
-		e.note("disk flush", OK, "%v each", "", took.Round(10*time.Microsecond))
+		e.addFinding("disk flush", OK, "%v each", "", took.Round(10*time.Microsecond))
 	}
 }
 
-// flush returns the median time of writing and flushing 4 KiB.
-func flush(ctx context.Context, dir string) (time.Duration, error) {
+// medianFlushTime returns the median time of writing and flushing 4 KiB.
+func medianFlushTime(ctx context.Context, dir string) (time.Duration, error) {
 	f, err := os.CreateTemp(dir, ".doctor-")
 	if err != nil {
 		return 0, err
@@ -193,8 +193,8 @@ func flush(ctx context.Context, dir string) (time.Duration, error) {
 	return took[len(took)/2], nil
 }
 
-// ports tests whether a node's default ports are free, or are in use by this node or by another program.
-func (e *exam) ports() {
+// checkPorts tests whether a node's default ports are free, or are in use by this node or by another program.
+func (e *checker) checkPorts() {
 	own := map[string]bool{}
 	if e.running {
 		for _, a := range []string{e.info.GRPC, e.info.HTTP, e.info.RPC, e.info.Gossip, strings.TrimPrefix(e.info.Stream, "nats://")} {
@@ -215,16 +215,16 @@ func (e *exam) ports() {
 		case errors.Is(err, syscall.EADDRINUSE):
 			taken = append(taken, port)
 		default:
-			e.note("ports", Fail, "cannot listen on port %s", "check the machine's loopback address and this user's permissions", port)
+			e.addFinding("ports", Fail, "cannot listen on port %s", "check the machine's loopback address and this user's permissions", port)
 			return
 		}
 	}
 	switch {
 	case len(taken) > 0:
-		e.note("ports", Warn, "in use by other processes: %s; start picks free ports instead", "choose other ports with flags, or stop those processes", strings.Join(taken, ", "))
+		e.addFinding("ports", Warn, "in use by other processes: %s; start picks free ports instead", "choose other ports with flags, or stop those processes", strings.Join(taken, ", "))
 	case len(ours) > 0:
-		e.note("ports", OK, "%s are used by this node; the other default ports are free", "", strings.Join(ours, ", "))
+		e.addFinding("ports", OK, "%s are used by this node; the other default ports are free", "", strings.Join(ours, ", "))
 	default:
-		e.note("ports", OK, "the default ports are free", "")
+		e.addFinding("ports", OK, "the default ports are free", "")
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/process"
 )
 
-// stream examines the free space for topics, using the metrics of the node in the data directory.
-func (e *exam) stream(ctx context.Context) {
+// checkTopicSpace examines the free space for topics, using the metrics of the node in the data directory.
+func (e *checker) checkTopicSpace(ctx context.Context) {
 	if !e.running || e.info.HTTP == "" {
 		return
 	}
@@ -29,10 +29,10 @@ func (e *exam) stream(ctx context.Context) {
 	if bound == 0 {
 		return // another node hosts the stream
 	}
-	largest := diskspace.Topic{}
+	largest := diskspace.TopicUsage{}
 	for _, s := range m {
 		if n := int64(s.Value); s.Name == "tidemill_topic_stay_bytes" && n > largest.Stay {
-			largest = diskspace.Topic{Topic: s.Label("topic"), Job: s.Label("job"), Stay: n}
+			largest = diskspace.TopicUsage{Topic: s.Label("topic"), Job: s.Label("job"), Stay: n}
 		}
 	}
 	const detail = "%.1f of %.1f MiB are used"
@@ -42,12 +42,12 @@ func (e *exam) stream(ctx context.Context) {
 		largestTopic = fmt.Sprintf("; topic %s keeps %.1f MiB, since %s", largest.Topic, mib(largest.Stay), largest.Why())
 		remedy = largest.Remedy() + ", or " + remedy
 	}
-	switch diskspace.Decide(diskspace.State{Limit: bound, Stored: stored}).Level {
+	switch diskspace.PlanRetention(diskspace.State{Limit: bound, Stored: stored}).Level {
 	case diskspace.Full:
-		e.note("stream", Fail, detail+", and new rows are refused%s", remedy, mib(stored), mib(bound), largestTopic)
+		e.addFinding("stream", Fail, detail+", and new rows are refused%s", remedy, mib(stored), mib(bound), largestTopic)
 	case diskspace.Tight:
-		e.note("stream", Warn, detail+"%s", remedy, mib(stored), mib(bound), largestTopic)
+		e.addFinding("stream", Warn, detail+"%s", remedy, mib(stored), mib(bound), largestTopic)
 	default:
-		e.note("stream", OK, detail, "", mib(stored), mib(bound))
+		e.addFinding("stream", OK, detail, "", mib(stored), mib(bound))
 	}
 }

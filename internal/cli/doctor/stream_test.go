@@ -28,8 +28,8 @@ func TestFullStreamNamesTheTopic(t *testing.T) {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprintf(w, "tidemill_stream_stored_bytes %d\ntidemill_stream_bound_bytes %d\n%s\n", c.stored<<20, 100<<20, c.metrics)
 		}))
-		e := &exam{running: true, info: node.Info{HTTP: strings.TrimPrefix(s.URL, "http://")}}
-		e.stream(t.Context())
+		e := &checker{running: true, info: node.Info{HTTP: strings.TrimPrefix(s.URL, "http://")}}
+		e.checkTopicSpace(t.Context())
 		s.Close()
 		if len(e.found) != 1 || e.found[0].Status != c.status || !strings.Contains(e.found[0].Detail, c.detail) || !strings.Contains(e.found[0].Remedy, c.remedy) {
 			t.Errorf("%d MiB: %+v", c.stored, e.found)

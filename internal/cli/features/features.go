@@ -82,7 +82,7 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if err != nil {
 		return nil, err
 	}
-	data, located, err := jobfile.AsYAML(spec.Plain(data), o.Job)
+	data, located, err := jobfile.AsYAML(spec.ToUTF8(data), o.Job)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	defer l.close()
-	notes, err := infer(doc, l)
+	notes, err := inferSettings(doc, l)
 	if err != nil {
 		return nil, err
 	}
@@ -115,8 +115,8 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	return out, err
 }
 
-// infer completes the settings that windowed aggregates depend on, as a submit does. It returns notes for the user.
-func infer(doc *spec.Document, l *rowLog) (notes []string, err error) {
+// inferSettings completes the settings that windowed aggregates depend on, as a submit does. It returns notes for the user.
+func inferSettings(doc *spec.Document, l *rowLog) (notes []string, err error) {
 	overLabel := func(m tidemill.MemorySpec) bool { return windowed.OverLabel(doc.Spec, &m) }
 	if autospec.LabelIsOpen(doc) && slices.ContainsFunc(doc.Spec.Columns, overLabel) {
 		what, err := autospec.CompleteLabel(doc, l.schema, l.sample)
@@ -127,7 +127,7 @@ func infer(doc *spec.Document, l *rowLog) (notes []string, err error) {
 			notes = append(notes, "the label is inferred to be "+what)
 		}
 	}
-	if s := doc.Spec; edition.UpdatedRows.In(s.Rules) && !doc.Says("updates") && s.Remembers() && s.Time.Column != "" {
+	if s := doc.Spec; edition.UpdatedRows.In(s.Rules) && !doc.SetsKey("updates") && s.Remembers() && s.Time.Column != "" {
 		var note string
 		if s.Updates, note, err = updates.Infer(s, l.schema, l.first); note != "" {
 			notes = append(notes, note)
@@ -143,15 +143,15 @@ func write(ctx context.Context, o *Options, doc *spec.Document, l *rowLog, forma
 	if err != nil {
 		return nil, err
 	}
-	plan, err := windowed.Compile(doc.Spec, l.schema, doc.Place)
+	plan, err := windowed.Compile(doc.Spec, l.schema, doc.PositionOf)
 	if err != nil {
 		return nil, err
 	}
-	spread := plan.Spread(l.name)
+	spread := plan.NewKeySpreadDetector(l.name)
 	spread.Grown = l.grown
 	if l.partitions > 1 { // sample every partition, to detect keys spread over partitions before reading the first one in full
 		for p := range l.partitions {
-			if err := l.read(ctx, p, input.ChunkRows, func(_ int64, rows arrow.RecordBatch) error { return spread.See(p, rows) }); err != nil {
+			if err := l.read(ctx, p, input.ChunkRows, func(_ int64, rows arrow.RecordBatch) error { return spread.Observe(p, rows) }); err != nil {
 				return nil, err
 			}
 		}
@@ -172,16 +172,16 @@ func write(ctx context.Context, o *Options, doc *spec.Document, l *rowLog, forma
 	if err != nil {
 		return nil, err
 	}
-	t := tableWriter{plan: plan, made: made, maker: made.NewMaker(), w: w, log: l, maxPages: windowed.Limit(doc.Spec), now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.Made()...)}}
+	t := tableWriter{plan: plan, made: made, maker: made.NewMaker(), w: w, log: l, maxPages: windowed.Limit(doc.Spec), now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.OutputColumnNames()...)}}
 	t.out.Made = slices.DeleteFunc(t.out.Made, func(name string) bool { return name == feature.CopiesColumn })
 	bar := o.Console.NewBar()
 	defer bar.Done()
 	for p := range l.partitions {
-		pages := plan.Pages()
+		pages := plan.NewPages()
 		err := l.read(ctx, p, 1<<62, func(first int64, rows arrow.RecordBatch) error {
 			bar.Show(-1, fmt.Sprintf("%s rows", display.Count(t.out.Rows)))
 			if l.partitions > 1 {
-				if err := spread.See(p, rows); err != nil {
+				if err := spread.Observe(p, rows); err != nil {
 					return err
 				}
 			}
@@ -200,6 +200,6 @@ func write(ctx context.Context, o *Options, doc *spec.Document, l *rowLog, forma
 		return nil, err
 	}
 	bar.Done()
-	t.addNotes(spread.Strays())
+	t.addNotes(spread.StrayRowsPerThousand())
 	return &t.out, nil
 }

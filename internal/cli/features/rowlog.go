@@ -36,7 +36,7 @@ type rowLog struct {
 	// receives the offset of its first row.
 	read func(ctx context.Context, p int, most int64, f func(first int64, rows arrow.RecordBatch) error) error
 	// sample passes rows from several places to f, and first passes the first rows. most limits their number.
-	sample, first updates.Sample
+	sample, first updates.SampleFunc
 	place         func(p int, offset int64) string // describes a row's position for messages
 	close         func()
 }
@@ -153,17 +153,17 @@ func topicLog(ctx context.Context, con display.Console, p *connect.Target, url, 
 	for _, first := range info.First {
 		l.truncated = append(l.truncated, first > 0)
 	}
-	if disorder, err := merged.Disorder(ctx, doc.Spec, t, info); err == nil && disorder != "" { // reading the rows reports an error
+	if disorder, err := merged.TimeDisorderNote(ctx, doc.Spec, t, info); err == nil && disorder != "" { // reading the rows reports an error
 		con.Notef("%s", disorder)
 	}
-	if s := doc.Spec; info.Partitions > 1 && windowed.Needed(s) && merged.InTimeOrder(s) {
-		l.merge(t, info, *s)
+	if s := doc.Spec; info.Partitions > 1 && windowed.KeepsKeyState(s) && merged.InTimeOrder(s) {
+		l.mergePartitions(t, info, *s)
 	}
 	return l, nil
 }
 
-// merge makes l a log of one partition, with the rows of a topic in the order in which a job reads them.
-func (l *rowLog) merge(t source.Topic, info source.Info, s tidemill.Spec) {
+// mergePartitions makes l a log of one partition, with the rows of a topic in the order in which a job reads them.
+func (l *rowLog) mergePartitions(t source.Topic, info source.Info, s tidemill.Spec) {
 	var (
 		batch tidemill.Batch // the batch that is being passed to the callback
 		span  order.Span

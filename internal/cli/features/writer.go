@@ -20,7 +20,7 @@ import (
 type tableWriter struct {
 	plan     *windowed.Plan
 	made     *expr.Columns
-	maker    *expr.Maker
+	maker    *expr.ColumnEvaluator
 	w        file.Writer
 	log      *rowLog
 	maxPages int
@@ -35,7 +35,7 @@ type tableWriter struct {
 func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.RecordBatch) error {
 	excluded := t.plan.Excluded(rows)
 	t.out.Excluded += int64(len(excluded))
-	rows = feature.Drop(rows, excluded)
+	rows = feature.DropRows(rows, excluded)
 	defer rows.Release()
 	t.times = t.plan.Times(t.times, rows)
 	soon, earliest := t.now.Add(time.Minute).UnixMilli(), int64(feature.NoTime)
@@ -52,7 +52,7 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 	}
 	if t.log.truncated[p] && earliest != feature.NoTime {
 		t.log.truncated[p] = false
-		whole := time.UnixMilli(earliest).Add(t.plan.Longest()).UTC()
+		whole := time.UnixMilli(earliest).Add(t.plan.MaxLookback()).UTC()
 		if t.out.WholeFrom == nil || whole.After(*t.out.WholeFrom) {
 			t.out.WholeFrom = &whole
 		}
@@ -62,7 +62,7 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 		t.untimed = t.log.place(p, first+originalIndex(excluded, bad[0].Row))
 	}
 	t.out.Untimed += int64(len(bad))
-	timed := feature.Drop(rows, bad)
+	timed := feature.DropRows(rows, bad)
 	defer timed.Release()
 	if timed.NumRows() == 0 {
 		return nil
@@ -72,7 +72,7 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 		return err
 	}
 	defer aggregated.Release()
-	skipped := t.plan.Untrained(aggregated)
+	skipped := t.plan.UntrainedRows(aggregated)
 	for _, row := range skipped {
 		if row.Cause == tidemill.Repeated {
 			t.out.Repeated++
@@ -80,11 +80,11 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 			t.out.Excluded++
 		}
 	}
-	trained := feature.Drop(aggregated, skipped)
+	trained := feature.DropRows(aggregated, skipped)
 	defer trained.Release()
-	own := feature.Drop(timed, skipped)
+	own := feature.DropRows(timed, skipped)
 	defer own.Release()
-	columns, none, err := t.maker.Made(own)
+	columns, none, err := t.maker.EvalAll(own)
 	if err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ func checkFile(ctx context.Context, cfg produce.Config, base *arrow.Schema, name
 	defer f.Close()
 	opts := cfg.Read
 	if base != nil {
-		opts.Continue(base)
+		opts.AddTopicTypes(base)
 	}
 	if cfg.DeadLetter != nil {
 		opts.Bad = func(file.BadRow) error { return nil }
@@ -71,7 +71,7 @@ func checkFile(ctx context.Context, cfg produce.Config, base *arrow.Schema, name
 		return nil, err
 	}
 	defer rs.Close()
-	if file.Empty(rs) {
+	if file.HasOnlyHeader(rs) {
 		return base, nil
 	}
 	if cfg.KeyColumn != "" && !rs.Schema().HasField(cfg.KeyColumn) {
@@ -85,19 +85,19 @@ func checkFile(ctx context.Context, cfg produce.Config, base *arrow.Schema, name
 		}
 		return nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("there is no column %q for --key", cfg.KeyColumn), Remedy: remedy}
 	}
-	if base, err = merge(base, rs.Schema()); err != nil {
+	if base, err = mergeSchemas(base, rs.Schema()); err != nil {
 		return nil, fmt.Errorf("topic %q, %s: %w", cfg.Topic, name, err)
 	}
 	for n := int64(0); ; {
 		c, err := rs.Next(input.ChunkRows)
 		if errors.Is(err, io.EOF) {
-			return merge(base, rs.Schema())
+			return mergeSchemas(base, rs.Schema())
 		}
 		if err != nil {
 			return nil, err
 		}
 		n += c.Rows.NumRows()
-		err = file.Within(name, c, rows.MaxAppend, func(file.Chunk) error { return nil }, func(b file.BadRow) error {
+		err = file.SplitAroundOversized(name, c, rows.MaxAppend, func(file.Chunk) error { return nil }, func(b file.BadRow) error {
 			if cfg.DeadLetter != nil {
 				return nil
 			}
@@ -114,8 +114,8 @@ func checkFile(ctx context.Context, cfg produce.Config, base *arrow.Schema, name
 	}
 }
 
-// merge returns the schema of a topic after rows of schema were added to it.
-func merge(base, schema *arrow.Schema) (*arrow.Schema, error) {
+// mergeSchemas returns the schema of a topic after rows of schema were added to it.
+func mergeSchemas(base, schema *arrow.Schema) (*arrow.Schema, error) {
 	if base == nil {
 		return schema, nil
 	}
@@ -124,10 +124,10 @@ func merge(base, schema *arrow.Schema) (*arrow.Schema, error) {
 		if at := base.FieldIndices(f.Name); len(at) == 0 {
 			f.Nullable = true
 			fields = append(fields, f)
-		} else if rows.Widens(fields[at[0]].Type, f.Type) {
+		} else if rows.CanWiden(fields[at[0]].Type, f.Type) {
 			fields[at[0]].Type = f.Type
 		}
 	}
 	merged := arrow.NewSchema(fields, nil)
-	return merged, rows.Compatible(merged, schema)
+	return merged, rows.CheckCompatible(merged, schema)
 }

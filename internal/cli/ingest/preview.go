@@ -16,17 +16,17 @@ import (
 // FileReport describes how a file would be parsed.
 type FileReport struct {
 	File string `json:"file"`
-	file.Decision
+	file.Detection
 	Rows int64 `json:"rows"` // number of rows that would be appended
 	Bad  int64 `json:"bad"`  // number of rows that would be refused
 	// Refused describes the first five rows that would be refused.
-	Refused []Refusal `json:"refused,omitempty"`
+	Refused []MalformedRow `json:"refused,omitempty"`
 	// Sure is true if no detected setting was ambiguous.
 	Sure bool `json:"sure"`
 }
 
-// Refusal describes a malformed row.
-type Refusal struct {
+// MalformedRow describes a malformed row.
+type MalformedRow struct {
 	Line   int    `json:"line"`
 	Column int    `json:"column,omitempty"`
 	What   string `json:"what"`
@@ -44,7 +44,7 @@ func Preview(ctx context.Context, con display.Console, name string, opts file.Op
 	l := &FileReport{File: name}
 	opts.Bad = func(b file.BadRow) error {
 		if l.Bad++; l.Bad <= most {
-			l.Refused = append(l.Refused, Refusal{b.Err.Place.Line, b.Err.Place.Column, b.Err.What, b.Err.Remedy})
+			l.Refused = append(l.Refused, MalformedRow{b.Err.Place.Line, b.Err.Place.Column, b.Err.What, b.Err.Remedy})
 		}
 		return nil
 	}
@@ -54,7 +54,7 @@ func Preview(ctx context.Context, con display.Console, name string, opts file.Op
 		return nil, err
 	}
 	defer rs.Close()
-	l.Decision = file.Describe(rs)
+	l.Detection = file.DetectionOf(rs)
 	l.Sure = len(l.Warnings) == 0
 	b := con.NewBar()
 	defer b.Done()
@@ -71,7 +71,7 @@ func Preview(ctx context.Context, con display.Console, name string, opts file.Op
 				l.Columns[k].Samples = append(l.Columns[k].Samples, string(rows.AppendJSONValue(nil, c.Rows.Column(k), i)))
 			}
 		}
-		err = file.Within(name, c, rows.MaxAppend, func(c file.Chunk) error {
+		err = file.SplitAroundOversized(name, c, rows.MaxAppend, func(c file.Chunk) error {
 			l.Rows += c.Rows.NumRows()
 			return nil
 		}, opts.Bad)

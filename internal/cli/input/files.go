@@ -13,9 +13,9 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// Expand returns the files that the arguments name, in order. A folder expands to the tables in it and in its subfolders,
+// ExpandPaths returns the files that the arguments name, in order. A folder expands to the tables in it and in its subfolders,
 // sorted by name. A pattern such as 'day-*.csv' that the shell has not expanded expands to the matching files.
-func Expand(given []string) ([]string, error) {
+func ExpandPaths(given []string) ([]string, error) {
 	var all []string
 	for _, name := range given {
 		st, err := os.Stat(name)
@@ -27,7 +27,7 @@ func Expand(given []string) ([]string, error) {
 			if globErr != nil || len(found) == 0 {
 				return nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: "no file matches this pattern", Remedy: "check the pattern"}
 			}
-			more, err := Expand(found)
+			more, err := ExpandPaths(found)
 			if err != nil {
 				return nil, err
 			}
@@ -38,7 +38,7 @@ func Expand(given []string) ([]string, error) {
 			all = append(all, name)
 			continue
 		}
-		found, err := tablesIn(name)
+		found, err := tableFilesIn(name)
 		if err != nil {
 			return nil, FileError(name, err)
 		}
@@ -50,9 +50,9 @@ func Expand(given []string) ([]string, error) {
 	return all, nil
 }
 
-// tablesIn returns the files below dir whose names imply a table format. It skips empty files, and names that begin with
+// tableFilesIn returns the files below dir whose names imply a table format. It skips empty files, and names that begin with
 // ".", "_" or "~$".
-func tablesIn(dir string) (all []string, err error) {
+func tableFilesIn(dir string) (all []string, err error) {
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		own := path != dir && strings.HasPrefix(d.Name(), ".") || strings.HasPrefix(d.Name(), "_") || strings.HasPrefix(d.Name(), "~$")
 		switch {

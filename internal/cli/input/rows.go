@@ -24,7 +24,7 @@ func OpenRows(con display.Console, name string, in io.Reader, opts file.Options)
 	if err != nil {
 		return nil, err
 	}
-	for _, d := range file.Describe(rows).Warnings {
+	for _, d := range file.DetectionOf(rows).Warnings {
 		con.Notef("%s: %s", name, d)
 	}
 	return rows, nil

@@ -94,46 +94,46 @@ type Version struct {
 	Problem  string `json:"problem,omitempty"`
 }
 
-// Options holds the settings of Look.
+// Options holds the settings of ScanStore.
 type Options struct {
 	Verify bool
 	// Progress, if set, is called before each snapshot, version or file is verified.
 	Progress func(what string)
 }
 
-// Look lists the contents of the store b. Damage is part of the report. Look fails only if the store cannot be read at
+// ScanStore lists the contents of the store b. Damage is part of the report. Look fails only if the store cannot be read at
 // all, or ctx ends.
-func Look(ctx context.Context, b *blob.Bucket, opts Options) (*Report, error) {
+func ScanStore(ctx context.Context, b *blob.Bucket, opts Options) (*Report, error) {
 	r := &Report{Jobs: []Job{}, Models: []Model{}, Verified: opts.Verify}
-	l := &scan{b: b, opts: opts, r: r, blobs: map[string]snapshot.Blob{}, verified: map[string]bool{}, graphs: map[string]string{}}
+	l := &storeScan{b: b, opts: opts, r: r, blobs: map[string]snapshot.Blob{}, verified: map[string]bool{}, graphs: map[string]string{}}
 	// List the files before reading the records, so that the files of a record committed meanwhile do not count as left
 	// over.
-	files, err := l.files(ctx)
+	files, err := l.listFiles(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if record, err := b.ReadAll(ctx, backup.ClusterFile); err == nil && backup.IsMarker(record) {
 		r.Damage = append(r.Damage, "the store holds an incomplete restore: run `tidemill restore` again")
 	}
-	jobs, err := folders(ctx, b, "jobs/")
+	jobs, err := listFolders(ctx, b, "jobs/")
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range jobs {
-		if err := l.job(ctx, name); err != nil {
+		if err := l.inspectJob(ctx, name); err != nil {
 			return nil, err
 		}
 	}
-	models, err := folders(ctx, b, "models/")
+	models, err := listFolders(ctx, b, "models/")
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range models {
-		if err := l.model(ctx, name); err != nil {
+		if err := l.inspectModel(ctx, name); err != nil {
 			return nil, err
 		}
 	}
-	if err := l.rest(ctx, files); err != nil {
+	if err := l.verifyOtherFiles(ctx, files); err != nil {
 		return nil, err
 	}
 	r.Checked = len(files) - len(r.LeftOver)
@@ -146,8 +146,8 @@ func Look(ctx context.Context, b *blob.Bucket, opts Options) (*Report, error) {
 	return r, nil
 }
 
-// folders lists the names directly below prefix.
-func folders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, error) {
+// listFolders lists the names directly below prefix.
+func listFolders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, error) {
 	var out []string
 	objects, listErr := b.List(&blob.ListOptions{Prefix: prefix, Delimiter: "/"}).All(ctx)
 	for o := range objects {
@@ -158,8 +158,8 @@ func folders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, erro
 	return out, listErr()
 }
 
-// scan holds the state of one call of Look.
-type scan struct {
+// storeScan holds the state of one call of ScanStore.
+type storeScan struct {
 	tables snapshot.Cache
 	// lastVersion holds the files of the last verified version. It keeps their table layers cached, so that layers
 	// shared with the next version are verified only once.
@@ -175,8 +175,8 @@ type scan struct {
 	graphs   map[string]string        // name of a snapshot that needs each graph file, by the file's checksum
 }
 
-// damaged adds err to the report's damage, and returns its text. If ctx has ended, it returns ctx's error instead.
-func (l *scan) damaged(ctx context.Context, what string, err error) (string, error) {
+// recordDamage adds err to the report's damage, and returns its text. If ctx has ended, it returns ctx's error instead.
+func (l *storeScan) recordDamage(ctx context.Context, what string, err error) (string, error) {
 	if ctx.Err() != nil {
 		return "", ctx.Err()
 	}
@@ -184,30 +184,30 @@ func (l *scan) damaged(ctx context.Context, what string, err error) (string, err
 	return err.Error(), nil
 }
 
-func (l *scan) verifying(what string) {
+func (l *storeScan) reportProgress(what string) {
 	if l.opts.Progress != nil {
 		l.opts.Progress(what)
 	}
 }
 
-func (l *scan) job(ctx context.Context, name string) error {
+func (l *storeScan) inspectJob(ctx context.Context, name string) error {
 	j := Job{Job: name, State: Offline, Snapshots: []Snapshot{}}
-	chain, err := snapshot.Snapshots(l.b, name)
+	chain, err := snapshot.ManifestChain(l.b, name)
 	var numbers []int64
 	if err == nil {
 		numbers, err = chain.List(ctx, 0)
 	}
-	if _, terr := snapshot.Taken(ctx, l.b, name); terr != nil {
+	if _, terr := snapshot.CollectedSnapshots(ctx, l.b, name); terr != nil {
 		err = errors.Join(err, terr)
 	}
 	if err != nil {
-		if _, err := l.damaged(ctx, "job "+name, err); err != nil {
+		if _, err := l.recordDamage(ctx, "job "+name, err); err != nil {
 			return err
 		}
 	}
 	broken := false // whether a snapshot after the last intact one is damaged
 	for _, n := range numbers {
-		s, m, err := l.snapshot(ctx, chain, n)
+		s, m, err := l.inspectSnapshot(ctx, chain, n)
 		if err != nil {
 			return err
 		}
@@ -224,7 +224,7 @@ func (l *scan) job(ctx context.Context, name string) error {
 		j.Model, j.Topic, j.Digest, j.Examples = m.Model, m.StreamTopic, m.Digest.String(), m.Examples
 		j.Snapshot, j.Generation, j.Cut, j.Lineage = m.Number, m.Generation, m.Cut, m.Lineage
 		j.SpecHash, j.WatermarkMS = m.SpecHash, m.WatermarkMS
-		if end := m.Spec.Train.End; len(end) > 0 && reaches(m.Cut, end) {
+		if end := m.Spec.Train.End; len(end) > 0 && cutReaches(m.Cut, end) {
 			j.State = tidemill.JobFinished
 		}
 	}
@@ -239,8 +239,8 @@ func (l *scan) job(ctx context.Context, name string) error {
 	return nil
 }
 
-// reaches reports whether the offsets in cut are at or beyond those in end, in every partition.
-func reaches(cut, end tidemill.Cut) bool {
+// cutReaches reports whether the offsets in cut are at or beyond those in end, in every partition.
+func cutReaches(cut, end tidemill.Cut) bool {
 	for p, o := range end {
 		if o > 0 && !cut.Covers(p, o-1) {
 			return false
@@ -249,9 +249,9 @@ func reaches(cut, end tidemill.Cut) bool {
 	return true
 }
 
-// snapshot reads a job's snapshot record number n. The manifest is nil if the record is damaged, or only fences off a
+// inspectSnapshot reads a job's snapshot record number n. The manifest is nil if the record is damaged, or only fences off a
 // former leader.
-func (l *scan) snapshot(ctx context.Context, chain *snapshot.Chain, n int64) (Snapshot, *snapshot.Manifest, error) {
+func (l *storeScan) inspectSnapshot(ctx context.Context, chain *snapshot.Chain, n int64) (Snapshot, *snapshot.Manifest, error) {
 	s := Snapshot{Number: n}
 	m, err := snapshot.ReadManifest(ctx, chain, n)
 	if errors.Is(err, tidemill.ErrNotFound) { // the record was removed after it was listed
@@ -259,7 +259,7 @@ func (l *scan) snapshot(ctx context.Context, chain *snapshot.Chain, n int64) (Sn
 		return s, nil, nil
 	}
 	if err != nil {
-		s.Problem, err = l.damaged(ctx, chain.Name(n), err)
+		s.Problem, err = l.recordDamage(ctx, chain.Name(n), err)
 		return s, nil, err
 	}
 	l.verified[chain.Name(n)] = true
@@ -276,15 +276,15 @@ func (l *scan) snapshot(ctx context.Context, chain *snapshot.Chain, n int64) (Sn
 		}
 	}
 	// A garbage-collected snapshot lacks blobs, and collection can happen during the verification.
-	if s.Collected = l.collected(ctx, m.Job, n); s.Collected || !l.opts.Verify {
+	if s.Collected = l.isGarbageCollected(ctx, m.Job, n); s.Collected || !l.opts.Verify {
 		return s, m, nil
 	}
-	l.verifying(chain.Name(n))
+	l.reportProgress(chain.Name(n))
 	if err := snapshot.Verify(ctx, l.b, m); err != nil {
-		if s.Collected = l.collected(ctx, m.Job, n); s.Collected {
+		if s.Collected = l.isGarbageCollected(ctx, m.Job, n); s.Collected {
 			return s, m, nil
 		}
-		s.Problem, err = l.damaged(ctx, chain.Name(n), err)
+		s.Problem, err = l.recordDamage(ctx, chain.Name(n), err)
 		return s, m, err
 	}
 	for _, name := range m.BlobNames() {
@@ -296,25 +296,25 @@ func (l *scan) snapshot(ctx context.Context, chain *snapshot.Chain, n int64) (Sn
 	return s, m, nil
 }
 
-// collected reports whether a snapshot was garbage-collected. If the record of collections is unreadable, scan.job
+// isGarbageCollected reports whether a snapshot was garbage-collected. If the record of collections is unreadable, storeScan.inspectJob
 // reports that as damage.
-func (l *scan) collected(ctx context.Context, job string, n int64) bool {
+func (l *storeScan) isGarbageCollected(ctx context.Context, job string, n int64) bool {
 	return errors.Is(snapshot.CheckKept(ctx, l.b, job, n), tidemill.ErrNotFound)
 }
 
-func (l *scan) model(ctx context.Context, name string) error {
+func (l *storeScan) inspectModel(ctx context.Context, name string) error {
 	m := Model{Model: name, Versions: []Version{}, Champions: []tidemill.Champion{}}
-	if err := l.champions(ctx, &m); err != nil {
+	if err := l.inspectChampions(ctx, &m); err != nil {
 		return err
 	}
 	numbers, err := registry.ListVersions(ctx, l.b, name)
 	if err != nil {
-		if _, err := l.damaged(ctx, "model "+name, err); err != nil {
+		if _, err := l.recordDamage(ctx, "model "+name, err); err != nil {
 			return err
 		}
 	}
 	for _, n := range numbers {
-		v, err := l.version(ctx, name, n)
+		v, err := l.inspectVersion(ctx, name, n)
 		if err != nil {
 			return err
 		}
@@ -324,14 +324,14 @@ func (l *scan) model(ctx context.Context, name string) error {
 	return nil
 }
 
-func (l *scan) champions(ctx context.Context, m *Model) error {
-	chain, err := registry.Champions(l.b, m.Model)
+func (l *storeScan) inspectChampions(ctx context.Context, m *Model) error {
+	chain, err := registry.ChampionChain(l.b, m.Model)
 	var numbers []int64
 	if err == nil {
 		numbers, err = chain.List(ctx, 0)
 	}
 	if err != nil {
-		_, err := l.damaged(ctx, "champions of "+m.Model, err)
+		_, err := l.recordDamage(ctx, "champions of "+m.Model, err)
 		return err
 	}
 	for _, n := range numbers {
@@ -340,7 +340,7 @@ func (l *scan) champions(ctx context.Context, m *Model) error {
 			continue
 		}
 		if err != nil {
-			if _, err := l.damaged(ctx, chain.Name(n), err); err != nil {
+			if _, err := l.recordDamage(ctx, chain.Name(n), err); err != nil {
 				return err
 			}
 			continue
@@ -353,12 +353,12 @@ func (l *scan) champions(ctx context.Context, m *Model) error {
 	return nil
 }
 
-func (l *scan) version(ctx context.Context, model string, n int64) (Version, error) {
+func (l *storeScan) inspectVersion(ctx context.Context, model string, n int64) (Version, error) {
 	what := fmt.Sprintf("model %s, version %d", model, n)
 	v := Version{Version: tidemill.Version{Model: model, Number: n}, Decision: tidemill.Held, Reason: "under test"}
 	rec, err := registry.ReadVersionRecord(ctx, l.b, model, n)
 	if err != nil {
-		v.Problem, err = l.damaged(ctx, what, err)
+		v.Problem, err = l.recordDamage(ctx, what, err)
 		return v, err
 	}
 	v.Version = rec
@@ -366,12 +366,12 @@ func (l *scan) version(ctx context.Context, model string, n int64) (Version, err
 	case err == nil:
 		v.Decision, v.Reason, v.By = d.Decision, d.Reason, d.By
 	case !errors.Is(err, tidemill.ErrNotFound):
-		if v.Problem, err = l.damaged(ctx, what, err); err != nil {
+		if v.Problem, err = l.recordDamage(ctx, what, err); err != nil {
 			return v, err
 		}
 	}
 	if l.opts.Verify {
-		l.verifying(what)
+		l.reportProgress(what)
 		files, err := l.tables.Read(ctx, l.b, model, n)
 		whole := err == nil
 		if whole {
@@ -381,7 +381,7 @@ func (l *scan) version(ctx context.Context, model string, n int64) (Version, err
 		if errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrCorrupt) {
 			v.Retired = true
 		} else if err != nil {
-			if v.Problem, err = l.damaged(ctx, what, err); err != nil {
+			if v.Problem, err = l.recordDamage(ctx, what, err); err != nil {
 				return v, err
 			}
 		}

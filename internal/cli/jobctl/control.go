@@ -35,7 +35,7 @@ func Source(ctx context.Context, c *connect.Cluster, name string, inSQL bool) (s
 	if err != nil {
 		return "", err
 	}
-	switch isPipe := sql.Fills([]byte(text)); {
+	switch isPipe := sql.IsInsert([]byte(text)); {
 	case isPipe && !inSQL:
 		return "", tidemill.Invalid("%s is a pipe, which has no YAML form", "print it with `tidemill job "+name+" --sql`", name)
 	case isPipe || !inSQL:

@@ -17,8 +17,8 @@ type Node struct {
 	Rows       int64 `json:"rows_per_second"` // parameter rows pulled and pushed per second
 }
 
-// NodesOf sums each member's load over the running and paused jobs.
-func NodesOf(members []wire.Session, list []jobs.Status) []Node {
+// SumNodeLoads sums each member's load over the running and paused jobs.
+func SumNodeLoads(members []wire.Session, list []jobs.Status) []Node {
 	all := make([]Node, len(members))
 	at := map[string]*Node{}
 	for i, m := range members {
@@ -50,13 +50,13 @@ func NodesOf(members []wire.Session, list []jobs.Status) []Node {
 
 // Nodes lists the cluster's nodes with their load.
 func Nodes(ctx context.Context, c *connect.Cluster) ([]Node, error) {
-	members, err := connect.Call(ctx, c, c.Jobs.Members)
+	members, err := connect.CallWithRetry(ctx, c, c.Jobs.Members)
 	if err != nil {
 		return nil, err
 	}
-	list, err := connect.Call(ctx, c, c.Jobs.List)
+	list, err := connect.CallWithRetry(ctx, c, c.Jobs.List)
 	if err != nil {
 		return nil, err
 	}
-	return NodesOf(members, list), nil
+	return SumNodeLoads(members, list), nil
 }

@@ -19,7 +19,7 @@ type SubmitOptions struct {
 	// File is the path of a job file in YAML or SQL, or "-" for Stdin. If it is empty, Job describes the job.
 	File  string
 	Stdin io.Reader
-	Job   jobfile.Minimal
+	Job   jobfile.MinimalJob
 
 	UntilEnd bool      // whether the job finishes at the current end of the stream
 	From     jobs.From // source of a warm start; zero for none
@@ -45,7 +45,7 @@ func Prepare(o SubmitOptions) (*Submission, error) {
 		return nil, err
 	}
 	s := &Submission{Job: jobs.Submission{YAML: text, File: filepath.Base(file), UntilEnd: o.UntilEnd}, located: func(err error) error { return err }}
-	if s.Pipe = sql.Is(file, text) && sql.Fills(text); s.Pipe {
+	if s.Pipe = sql.Is(file, text) && sql.IsInsert(text); s.Pipe {
 		if o.RivalOf != "" {
 			return nil, tidemill.Invalid("--rival-of cannot be used with a statement that fills a topic", "leave it out: a pipe has no model")
 		}
@@ -82,7 +82,7 @@ func Prepare(o SubmitOptions) (*Submission, error) {
 func (s *Submission) Send(ctx context.Context, c *connect.Cluster) (st jobs.SubmitStatus, err error) {
 	defer func() { err = s.located(err) }()
 	if s.graph != nil {
-		s.Job.Graph, err = connect.Call(ctx, c, func(ctx context.Context) (string, error) { return c.Jobs.Upload(ctx, s.graph, s.graphName) })
+		s.Job.Graph, err = connect.CallWithRetry(ctx, c, func(ctx context.Context) (string, error) { return c.Jobs.Upload(ctx, s.graph, s.graphName) })
 		if err != nil {
 			return st, err
 		}
@@ -99,11 +99,11 @@ func (s *Submission) Send(ctx context.Context, c *connect.Cluster) (st jobs.Subm
 func readJob(o *SubmitOptions) ([]byte, string, error) {
 	j := &o.Job
 	switch {
-	case o.File != "" && j.Given():
+	case o.File != "" && j.AnyFlagSet():
 		return nil, "", tidemill.Invalid("a job file cannot be combined with flags that describe a job", "move these settings into "+o.File+", or leave the file out")
 	case o.File != "":
 		data, err := input.ReadJob(o.Stdin, o.File)
-		return spec.Plain(data), o.File, err
+		return spec.ToUTF8(data), o.File, err
 	case j.Topic == "" && j.Label == "" && !j.Anomalies:
 		return nil, "", tidemill.Invalid("no job is named", "give a file JOB.yaml, or --topic TOPIC --label COLUMN")
 	case j.Topic == "" || j.Label == "" && !j.Anomalies:
@@ -122,7 +122,7 @@ func readJob(o *SubmitOptions) ([]byte, string, error) {
 func UploadModels(ctx context.Context, c *connect.Cluster, files []jobfile.Model) (map[string]string, error) {
 	sums := map[string]string{}
 	for _, f := range files {
-		sum, err := connect.Call(ctx, c, func(ctx context.Context) (string, error) { return c.Jobs.Upload(ctx, f.Data, f.Name) })
+		sum, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (string, error) { return c.Jobs.Upload(ctx, f.Data, f.Name) })
 		if err != nil {
 			return nil, err
 		}

@@ -17,22 +17,22 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-// Condition is the state of a job that Wait waits for. Zero fields are ignored.
-type Condition struct {
+// WaitCondition is the state of a job that Wait waits for. Zero fields are ignored.
+type WaitCondition struct {
 	State    string
 	Examples int64
 	Champion int64
 	Timeout  time.Duration
 }
 
-// States lists the valid values of Condition.State.
+// States lists the valid values of WaitCondition.State.
 var States = []string{
 	tidemill.JobSubmitted, tidemill.JobValidating, tidemill.JobRunning, tidemill.JobPaused,
 	tidemill.JobFinished, tidemill.JobFailed, tidemill.JobCancelled,
 }
 
 // Validate checks the condition. If no field is set, it sets State to finished.
-func (u *Condition) Validate() error {
+func (u *WaitCondition) Validate() error {
 	if u.State != "" && !slices.Contains(States, u.State) {
 		remedy := "use " + strings.Join(States, ", ")
 		if near := tidemill.Nearest(u.State, States); near != "" {
@@ -51,7 +51,7 @@ func (u *Condition) Validate() error {
 
 // Met reports whether the status st meets the condition. Its second result is true if the job can no longer meet it. A
 // finished job meets no condition until its last version is judged.
-func (u *Condition) Met(st jobs.Status) (ok, never bool) {
+func (u *WaitCondition) Met(st jobs.Status) (ok, never bool) {
 	trained := (u.State == "" || st.State == u.State) && st.Examples >= u.Examples
 	ok = trained && st.Champion >= u.Champion
 	if st.State == tidemill.JobFinished { // a finished job's champion may still change, but not its state or example count
@@ -82,7 +82,7 @@ func mayChange(ctx context.Context, c *connect.Cluster, model string, champion i
 
 // Wait follows a job until it meets the condition u, and returns its status. It calls progress with each status until then.
 // It fails if the job pauses, can no longer meet u, or u.Timeout passes.
-func Wait(ctx context.Context, c *connect.Cluster, name string, u Condition, progress func(jobs.Status)) (jobs.Status, error) {
+func Wait(ctx context.Context, c *connect.Cluster, name string, u WaitCondition, progress func(jobs.Status)) (jobs.Status, error) {
 	wctx := ctx
 	if u.Timeout > 0 {
 		// Use a timer rather than a deadline. A deadline is sent to the server, which could end the call slightly early,

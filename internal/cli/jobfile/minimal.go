@@ -10,15 +10,15 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// Minimal describes a job by its topic and label. The trainer infers all other settings.
-type Minimal struct {
+// MinimalJob describes a job by its topic and label. The trainer infers all other settings.
+type MinimalJob struct {
 	Topic  string
 	Label  string
 	Model  string
 	Task   string
 	Ignore []string
 	From   string // value of stream.from; empty for the default
-	Delay  Delay
+	Delay  DelayFlag
 
 	// Anomalies takes the place of Label. By and Alerts are the values of the keys below anomalies.
 	Anomalies bool
@@ -26,29 +26,29 @@ type Minimal struct {
 	Alerts    string
 }
 
-// Delay is the value of a flag that sets label.delay.
-type Delay struct {
+// DelayFlag is the value of a flag that sets label.delay.
+type DelayFlag struct {
 	tidemill.Delay
 	Given bool
 }
 
 // Set implements pflag.Value.
-func (f *Delay) Set(text string) (err error) {
+func (f *DelayFlag) Set(text string) (err error) {
 	f.Delay, err = spec.ParseDelay(text)
 	f.Given = true
 	return err
 }
 
 // Type implements pflag.Value.
-func (*Delay) Type() string { return "delay" }
+func (*DelayFlag) Type() string { return "delay" }
 
-// Given reports whether any field that has a flag is set.
-func (j *Minimal) Given() bool {
+// AnyFlagSet reports whether any field that has a flag is set.
+func (j *MinimalJob) AnyFlagSet() bool {
 	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given || j.Anomalies || len(j.By) > 0 || j.Alerts != ""
 }
 
 // Check returns an error unless the job has either a label or anomalies, and only the settings that go with that.
-func (j *Minimal) Check() (err error) {
+func (j *MinimalJob) Check() (err error) {
 	switch {
 	case j.Label == "" && !j.Anomalies:
 		return tidemill.Invalid("--label is missing", "name the column to predict with --label COLUMN, or find unusual rows without a label with --anomalies")
@@ -65,15 +65,15 @@ func (j *Minimal) Check() (err error) {
 	return err
 }
 
-// Budget returns the budget of alerts of a job that has passed Check.
-func (j *Minimal) Budget() tidemill.AlertBudget {
+// AlertBudget returns the budget of alerts of a job that has passed Check.
+func (j *MinimalJob) AlertBudget() tidemill.AlertBudget {
 	budget, _ := spec.ParseAlerts(j.Alerts)
 	return cmp.Or(budget, tidemill.DefaultAlerts)
 }
 
 // YAML returns the job as a job file. The file omits the key "rules", so that the trainer picks the newest edition that
 // all nodes support.
-func (j *Minimal) YAML() []byte {
+func (j *MinimalJob) YAML() []byte {
 	write := spec.Write
 	if j.Delay.Given && j.Delay.IsZero() {
 		write = spec.WriteZeroDelay
@@ -83,7 +83,7 @@ func (j *Minimal) YAML() []byte {
 		Label: tidemill.LabelSpec{Column: j.Label, Type: j.Task, Delay: j.Delay.Delay},
 	}
 	if j.Anomalies {
-		s.Anomalies = &tidemill.AnomalySpec{By: j.By, Alerts: j.Budget()}
+		s.Anomalies = &tidemill.AnomalySpec{By: j.By, Alerts: j.AlertBudget()}
 	}
 	text := write(s)
 	return bytes.Replace(text, []byte("\nrules: 0\n"), []byte("\n"), 1)

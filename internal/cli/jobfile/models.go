@@ -24,13 +24,13 @@ type Model struct {
 // ReadModels reads and validates the model files that a job names. Relative paths start at the job file's folder.
 func ReadModels(doc *spec.Document, specFile string) ([]Model, error) {
 	var out []Model
-	for _, name := range expr.Scored(doc.Spec) {
+	for _, name := range expr.ScoredFileNames(doc.Spec) {
 		path := name
 		if specFile != "-" && !filepath.IsAbs(name) {
 			path = filepath.Join(filepath.Dir(specFile), name)
 		}
 		bad := func(what, remedy string) error {
-			return &tidemill.InputError{Place: doc.Place("columns"), What: what, Remedy: remedy}
+			return &tidemill.InputError{Place: doc.PositionOf("columns"), What: what, Remedy: remedy}
 		}
 		info, err := os.Stat(path)
 		switch {
@@ -62,7 +62,7 @@ func HoldModels(doc *spec.Document, specFile string) error {
 	for _, f := range files {
 		sum := sha256.Sum256(f.Data)
 		sums[f.Name] = hex.EncodeToString(sum[:])
-		if _, err := foreign.Hold(sums[f.Name], func() ([]byte, error) { return f.Data, nil }); err != nil {
+		if _, err := foreign.LoadCached(sums[f.Name], func() ([]byte, error) { return f.Data, nil }); err != nil {
 			return err
 		}
 	}

@@ -31,10 +31,10 @@ func AsYAML(data []byte, file string) (yaml []byte, located func(error) error, e
 	return t.YAML, func(err error) error {
 		if wire := (*rpc.Error)(nil); errors.As(err, &wire) {
 			moved := *wire
-			moved.Message = t.Text(wire.Message)
+			moved.Message = t.RemapMessage(wire.Message)
 			return &moved
 		}
-		return t.Located(err)
+		return t.RemapError(err)
 	}, nil
 }
 
@@ -49,7 +49,7 @@ func ReadGraph(doc *spec.Document, specFile string) ([]byte, error) {
 		name = filepath.Join(filepath.Dir(specFile), name)
 	}
 	bad := func(what, remedy string) error {
-		return &tidemill.InputError{Place: doc.Place("architecture.file"), What: what, Remedy: remedy}
+		return &tidemill.InputError{Place: doc.PositionOf("architecture.file"), What: what, Remedy: remedy}
 	}
 	info, err := os.Stat(name)
 	switch {
@@ -73,17 +73,17 @@ func ReadGraph(doc *spec.Document, specFile string) ([]byte, error) {
 // Columns lists the input columns that a job reads. File readers use the list to match column names that differ in case.
 func Columns(s *tidemill.Spec) []string {
 	names := append([]string{s.Label.Column, s.Time.Column, s.Weight, s.Dedup.Column}, s.Updates.ID...)
-	for _, f := range feature.All(s) {
+	for _, f := range feature.WithImpliedFeatures(s) {
 		names = append(names, f.Column)
 	}
 	made := map[string]bool{"": true, "*": true}
 	var read []string // columns that expressions read; these are input columns even if a computed column has the same name
 	for _, m := range windowed.Columns(s) {
-		names = append(names, windowed.Reads(s, &m, nil)...)
+		names = append(names, windowed.InputColumns(s, &m, nil)...)
 		made[m.Name] = true
-		read = append(read, expr.Names(m.Expr)...)
+		read = append(read, expr.ReferencedColumns(m.Expr)...)
 	}
-	read = append(read, expr.Names(s.Where)...)
+	read = append(read, expr.ReferencedColumns(s.Where)...)
 	for _, n := range read {
 		delete(made, n)
 	}

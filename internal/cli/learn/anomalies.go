@@ -46,18 +46,18 @@ func (l *learner) closeOutput(err error) error {
 	return err
 }
 
-// score scores all rows as the job with spec s has done while it trained, and adds the outcome to r.
-func (l *learner) score(ctx context.Context, s *tidemill.Spec, r *Result) error {
+// scoreAnomalies scores all rows as the job with spec s has done while it trained, and adds the outcome to r.
+func (l *learner) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Result) error {
 	places := l.table.Places()
-	var each func(arrow.RecordBatch, []backtest.Scored) error
-	var held []backtest.Scored // the scores of a reordered table, in the order of the files
+	var each func(arrow.RecordBatch, []backtest.AnomalyScore) error
+	var held []backtest.AnomalyScore // the scores of a reordered table, in the order of the files
 	switch next := 0; {
 	case l.output == nil:
 	case places == nil:
-		each = l.write
+		each = l.writeScoredRows
 	default:
-		held = make([]backtest.Scored, len(places))
-		each = func(_ arrow.RecordBatch, scores []backtest.Scored) error {
+		held = make([]backtest.AnomalyScore, len(places))
+		each = func(_ arrow.RecordBatch, scores []backtest.AnomalyScore) error {
 			for _, one := range scores {
 				held[places[next]] = one
 				next++
@@ -84,7 +84,7 @@ func (l *learner) score(ctx context.Context, s *tidemill.Spec, r *Result) error 
 		err = l.table.EachAsRead(ctx, func(rows arrow.RecordBatch) error {
 			scores := held[:rows.NumRows()]
 			held = held[len(scores):]
-			return l.write(rows, scores)
+			return l.writeScoredRows(rows, scores)
 		})
 	}
 	if err := l.closeOutput(err); err != nil {
@@ -113,8 +113,8 @@ func (l *learner) noteAlerts(r *Result) {
 	}
 }
 
-// write appends rows with their scores to the output.
-func (l *learner) write(batch arrow.RecordBatch, scores []backtest.Scored) error {
+// writeScoredRows appends rows with their scores to the output.
+func (l *learner) writeScoredRows(batch arrow.RecordBatch, scores []backtest.AnomalyScore) error {
 	fields := append([]arrow.Field{{Name: "prediction", Type: arrow.PrimitiveTypes.Float32, Nullable: true}}, predict.AnomalyOutputs()...)
 	if l.output.Schema() == nil {
 		if err := l.output.Begin(batch.Schema(), fields); err != nil {

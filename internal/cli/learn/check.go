@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// check rejects an unusable label or flag before anything is stored. It adds notes if the table had to be reordered.
-func (l *learner) check() error {
+// checkInputs rejects an unusable label or flag before anything is stored. It adds notes if the table had to be reordered.
+func (l *learner) checkInputs() error {
 	t := l.table
 	if err := l.checkFlags(); err != nil {
 		return err

@@ -40,7 +40,7 @@ func lateClasses(rows int, seed uint64) string {
 
 // Versions are made throughout a table whose classes appear late, and the one that has learned all of them serves.
 func TestLateClasses(t *testing.T) {
-	testrun.Slow(t, "it trains on texts")
+	testrun.SkipUnlessSlow(t, "it trains on texts")
 	const rows = 8000
 	target := clitest.StartNode(t)
 	r := mustLearn(t, options(t, target, t.TempDir(), lateClasses(rows, testrun.Seed(t))))

@@ -19,9 +19,9 @@ import (
 // maxExampleColumns is the maximum number of columns in an example request. For a wider table the example uses --file.
 const maxExampleColumns = 40
 
-// examples returns shell commands that request a prediction for a row of the table. curlLine is empty if the row cannot be
+// exampleCommands returns shell commands that request a prediction for a row of the table. curlLine is empty if the row cannot be
 // sent over HTTP.
-func (l *learner) examples(ctx context.Context, model string) (predict, curlLine string, err error) {
+func (l *learner) exampleCommands(ctx context.Context, model string) (predict, curlLine string, err error) {
 	addr, err := l.Target.ServingAddress()
 	if err != nil {
 		return "", "", err
@@ -31,12 +31,12 @@ func (l *learner) examples(ctx context.Context, model string) (predict, curlLine
 		return "", "", err
 	}
 	defer conn.Close()
-	about, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() (oipclient.Description, error) { return oipclient.New(conn).Describe(ctx, model, "") })
+	about, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() (oipclient.ModelMetadata, error) { return oipclient.New(conn).Describe(ctx, model, "") })
 	if err != nil {
 		return "", "", err
 	}
 	inputs, row := about.Wants, l.table.Example()
-	if about.Forecasts() && about.Time != "" { // without a time the request would be for the present, which may be beyond the horizon
+	if about.IsForecaster() && about.Time != "" { // without a time the request would be for the present, which may be beyond the horizon
 		at := time.UnixMilli(about.Watermark).Add(l.Job.Delay.Time).UTC().Format(time.RFC3339)
 		inputs, row[about.Time] = append(inputs, oipclient.Input{Name: about.Time, Datatype: "BYTES"}), strings.TrimSuffix(at, "T00:00:00Z")
 	}
@@ -80,7 +80,7 @@ func (l *learner) examples(ctx context.Context, model string) (predict, curlLine
 	if err != nil {
 		return predict, "", nil
 	}
-	return predict, fmt.Sprintf("%s/v2/models/%s/infer -d %s", curl(&l.Target, http), model, display.ShellQuote(string(body))), nil
+	return predict, fmt.Sprintf("%s/v2/models/%s/infer -d %s", curlPrefix(&l.Target, http), model, display.ShellQuote(string(body))), nil
 }
 
 // jsonValue converts a value from text to its JSON form in the Open Inference Protocol, and returns the datatype to send it
@@ -104,8 +104,8 @@ func jsonValue(datatype, v string) (as string, x any, ok bool) {
 	return "BYTES", v, err == nil
 }
 
-// curl returns the start of a curl command for url, with the target's TLS files.
-func curl(p *connect.Target, url string) string {
+// curlPrefix returns the start of a curl command for url, with the target's TLS files.
+func curlPrefix(p *connect.Target, url string) string {
 	if !p.Security.TLS() {
 		return "curl http://" + url
 	}
@@ -118,8 +118,8 @@ func curl(p *connect.Target, url string) string {
 	return line + " https://" + url
 }
 
-// Example holds shell commands that request a prediction for a row of the table.
-type Example struct {
+// ExampleCommands holds shell commands that request a prediction for a row of the table.
+type ExampleCommands struct {
 	Predict string
 	Curl    string // empty if the row cannot be sent over HTTP
 	Err     error  // set instead of the commands if the model does not answer yet

@@ -28,7 +28,7 @@ type Options struct {
 	// Table holds the files and the settings for reading them. Run sets its label and its task from Job.
 	Table tableload.Config
 	// Job holds the label and the optional settings. Run chooses its topic, and its model name if that is empty.
-	Job jobfile.Minimal
+	Job jobfile.MinimalJob
 	// NoJobFile suppresses the job file that is otherwise written next to the first input file.
 	NoJobFile bool
 	// Output names the table to which a job without a label writes the rows with their scores; "" for none.
@@ -69,7 +69,7 @@ func Run(ctx context.Context, o Options, report func(*Result) error) error {
 	o.Table.Label, o.Table.Task = o.Job.Label, o.Job.Task
 	o.Table.Read.Names = slices.Concat([]string{o.Job.Label}, o.Job.Ignore, o.Job.By)
 	if o.Job.Anomalies {
-		o.Table.Read.Names, o.Job.Delay = o.Table.Read.Names[1:], jobfile.Delay{}
+		o.Table.Read.Names, o.Job.Delay = o.Table.Read.Names[1:], jobfile.DelayFlag{}
 	}
 	l := &learner{Options: o, report: report, watch: newStopwatch()}
 	if err := l.createOutput(); err != nil {
@@ -90,24 +90,24 @@ func (l *learner) run(ctx context.Context) error {
 	}
 	defer table.Close()
 	l.table, l.notes = table, append(l.notes, table.Warnings...)
-	if err := l.check(); err != nil {
+	if err := l.checkInputs(); err != nil {
 		return err
 	}
 	l.watch.end(stageRead)
 	if l.nodeRunning(ctx) {
-		return l.learn(ctx)
+		return l.loadAndTrain(ctx)
 	}
 	return l.runEmbedded(ctx)
 }
 
-// learn stores the table on the running node, trains the model and reports the result.
-func (l *learner) learn(ctx context.Context) error {
+// loadAndTrain stores the table on the running node, trains the model and reports the result.
+func (l *learner) loadAndTrain(ctx context.Context) error {
 	c, err := l.Target.Connect()
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if _, err := connect.Call(ctx, c, c.Jobs.List); err != nil { // wait until the cluster has elected a leading trainer
+	if _, err := connect.CallWithRetry(ctx, c, c.Jobs.List); err != nil { // wait until the cluster has elected a leading trainer
 		return err
 	}
 	stream, closeStream, err := l.Target.OpenTopics(ctx, l.StreamURL)
@@ -134,7 +134,7 @@ func (l *learner) learn(ctx context.Context) error {
 	}
 	l.watch.end(stageStore)
 	began := time.Now()
-	st, before, err := l.submit(ctx, c, stream, have)
+	st, before, err := l.submitOrReuse(ctx, c, stream, have)
 	if errors.Is(err, tidemill.ErrInvalid) && !slices.Contains(topics, l.Job.Topic) { // the topic was created for this job, so delete it again
 		if derr := stream.Delete(ctx, l.Job.Topic); derr != nil {
 			l.Console.Notef("topic %s could not be deleted: %v", l.Job.Topic, derr)
@@ -235,7 +235,7 @@ func progressLine(st jobs.Status) string {
 		return fmt.Sprintf("%s rows: alerts %s", display.Count(st.Examples), st.Alerts)
 	}
 	p, u := st.Progress, numtext.LossUnit{Regression: st.Regression}
-	s := fmt.Sprintf("%s rows: progressive %s %s, baseline %s", display.Count(st.Examples), u.Name(), display.Number(u.Of(p.Loss)), display.Number(u.Of(p.PriorLoss)))
+	s := fmt.Sprintf("%s rows: progressive %s %s, baseline %s", display.Count(st.Examples), u.Name(), display.Number(u.ConvertLoss(p.Loss)), display.Number(u.ConvertLoss(p.PriorLoss)))
 	if p.Accuracy > 0 {
 		s += fmt.Sprintf("; accuracy %.1f %%, repeating the last label %.1f %%", 100*p.Accuracy, 100*p.NoChangeAccuracy)
 	}

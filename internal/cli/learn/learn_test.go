@@ -20,7 +20,7 @@ func options(t *testing.T, target connect.Target, dir, table string) Options {
 	return Options{
 		Target: target, Node: clitest.NodeOptions(t), Exit: true,
 		Table: tableload.Config{Files: []string{clitest.WriteFile(t, dir, "rows.csv", table)}, Seed: 1},
-		Job:   jobfile.Minimal{Label: "y", Delay: jobfile.Delay{Delay: tidemill.Delay{Forever: true}}},
+		Job:   jobfile.MinimalJob{Label: "y", Delay: jobfile.DelayFlag{Delay: tidemill.Delay{Forever: true}}},
 	}
 }
 
@@ -86,7 +86,7 @@ func TestReusesAnEarlierJob(t *testing.T) {
 }
 
 func TestRefusesBadOptionsBeforeStartingANode(t *testing.T) {
-	for want, job := range map[string]jobfile.Minimal{
+	for want, job := range map[string]jobfile.MinimalJob{
 		"price":        {Label: "price"},
 		"unknown task": {Label: "y", Task: "ranking"},
 		"town":         {Label: "y", Ignore: []string{"town"}},
@@ -113,14 +113,14 @@ func TestVerdict(t *testing.T) {
 		"worse":            {Loss: 0.7, ConstantLoss: 0.6},
 		"one label":        {},
 	} {
-		if got := new(learner).verdict(r); !strings.Contains(got, want) {
+		if got := new(learner).baselineVerdict(r); !strings.Contains(got, want) {
 			t.Errorf("verdict %q lacks %q", got, want)
 		}
 	}
 }
 
 func TestLeakWarningKeepsIgnoredColumns(t *testing.T) {
-	l := &learner{Options: Options{Table: tableload.Config{Files: []string{"my rows.csv"}}, Job: jobfile.Minimal{Label: "y", Ignore: []string{"id"}}}}
+	l := &learner{Options: Options{Table: tableload.Config{Files: []string{"my rows.csv"}}, Job: jobfile.MinimalJob{Label: "y", Ignore: []string{"id"}}}}
 	choice := &tidemill.Choice{Columns: []tidemill.ColumnUse{{Name: "x"}}}
 	if got := l.leakWarning(choice); got != "" {
 		t.Errorf("warning without a leak: %s", got)

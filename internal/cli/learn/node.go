@@ -37,7 +37,7 @@ func (l *learner) nodeRunning(ctx context.Context) bool {
 	}
 	dir := connect.DataDir(l.Target.DataDir)
 	for began, noted := time.Now(), false; !answers(); noted = true {
-		if !fileblob.Locked(dir) {
+		if !fileblob.IsDirLocked(dir) {
 			return false
 		}
 		if !noted {
@@ -72,7 +72,7 @@ func (l *learner) runEmbedded(ctx context.Context) error {
 	case err := <-done:
 		return start.StartupError(err)
 	}
-	err = l.learn(nctx)
+	err = l.loadAndTrain(nctx)
 	if err == nil && !l.Exit {
 		l.Console.Notef("\nThe model is served until Ctrl-C; its data is kept in %s.", cfg.DataDir)
 		select {

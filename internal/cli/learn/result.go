@@ -43,14 +43,14 @@ type Result struct {
 	RowsPerSecond float64           `json:"rows_per_second"`
 	Task          string            `json:"task"`    // binary, regression, multiclass or anomalies
 	Classes       []string          `json:"classes"` // label values in the order of the predictions; a binary model predicts the second
-	Stages        []Stage           `json:"stages"`  // the time of each stage, in order
+	Stages        []StageTiming     `json:"stages"`  // the time of each stage, in order
 
 	Served *tidemill.ServedLoss `json:"served"` // null if the rows were too few to score a version
 
 	// Alerts and Unusual are set for a job without a label, and cover the whole table. Output names the table of scores.
-	Alerts  *progress.Alerts   `json:"alerts,omitempty"`
-	Unusual []backtest.Unusual `json:"unusual,omitempty"`
-	Output  string             `json:"output,omitempty"`
+	Alerts  *progress.AlertSummary `json:"alerts,omitempty"`
+	Unusual []backtest.UnusualRow  `json:"unusual,omitempty"`
+	Output  string                 `json:"output,omitempty"`
 
 	Status jobs.Status `json:"-"` // final status of the job
 	// Version is the champion, or the newest version if none serves. It is nil if the job made no version.
@@ -60,7 +60,7 @@ type Result struct {
 	Verdict     string               `json:"-"` // a sentence that compares the model with the baseline
 	LeakWarning string               `json:"-"` // warning about columns that may leak the label; empty if there are none
 	NodeStops   bool                 `json:"-"` // whether the node stops when Run returns
-	Example     Example              `json:"-"` // set if Options.Examples is true and a version serves
+	Example     ExampleCommands      `json:"-"` // set if Options.Examples is true and a version serves
 }
 
 // result collects the outcome of a finished job, and writes the job file.
@@ -78,12 +78,12 @@ func (l *learner) result(ctx context.Context, c *connect.Cluster, st jobs.Status
 	if err != nil {
 		return nil, err
 	}
-	task := progress.KindOf(doc.Spec)
-	r.Task, r.Classes = task, classes(doc.Spec.Label)
+	task := progress.LabelKind(doc.Spec)
+	r.Task, r.Classes = task, classNames(doc.Spec.Label)
 	switch task {
 	case progress.Anomalies:
 		r.Status, r.Loss = st, 0
-		if err := l.score(ctx, doc.Spec, &r); err != nil {
+		if err := l.scoreAnomalies(ctx, doc.Spec, &r); err != nil {
 			return nil, err
 		}
 		l.watch.end(stageScore)
@@ -134,9 +134,9 @@ func (l *learner) result(ctx context.Context, c *connect.Cluster, st jobs.Status
 		}
 	}
 	r.Status, r.Version, r.RunNotes, r.JobFile = st, judged, l.notes, file
-	r.Verdict, r.LeakWarning, r.NodeStops = l.verdict(r), l.leakWarning(st.Choice), l.embedded && l.Exit
+	r.Verdict, r.LeakWarning, r.NodeStops = l.baselineVerdict(r), l.leakWarning(st.Choice), l.embedded && l.Exit
 	if l.Examples && judged != nil && judged.Serves {
-		r.Example.Predict, r.Example.Curl, r.Example.Err = l.examples(ctx, st.Model)
+		r.Example.Predict, r.Example.Curl, r.Example.Err = l.exampleCommands(ctx, st.Model)
 	}
 
 	return &r, nil
@@ -148,8 +148,8 @@ func earlierServes(serves, last *judge.VersionStatus, rows int64) string {
 		serves.Number, display.Count(serves.Examples), display.Count(rows), last.Number, last.Decision, last.Reason)
 }
 
-// classes returns the label's values in the order of the predictions, or nil if the job does not list them.
-func classes(l tidemill.LabelSpec) []string {
+// classNames returns the label's values in the order of the predictions, or nil if the job does not list them.
+func classNames(l tidemill.LabelSpec) []string {
 	if len(l.Positive) > 0 && len(l.Negative) > 0 {
 		return []string{l.Negative[0], l.Positive[0]}
 	}
@@ -189,11 +189,11 @@ func (l *learner) leakWarning(c *tidemill.Choice) string {
 		verb = "explain"
 	}
 	return fmt.Sprintf("Possible leak: %s alone %s up to %.0f %% of the label.\nIf that information is not available at prediction time, train without it:\n  tidemill learn %s --label %s --ignore %s\n",
-		strings.Join(names, ", "), verb, 100*most, l.files(), display.ShellWord(l.Job.Label), display.ShellWord(strings.TrimSuffix(ignore.String(), "\n")))
+		strings.Join(names, ", "), verb, 100*most, l.quotedFileNames(), display.ShellWord(l.Job.Label), display.ShellWord(strings.TrimSuffix(ignore.String(), "\n")))
 }
 
-// files returns the names of the input files as shell words.
-func (l *learner) files() string {
+// quotedFileNames returns the names of the input files as shell words.
+func (l *learner) quotedFileNames() string {
 	var words []string
 	for _, f := range l.Table.Files {
 		words = append(words, display.ShellWord(f))
@@ -201,9 +201,9 @@ func (l *learner) files() string {
 	return strings.Join(words, " ")
 }
 
-// verdict returns a sentence that compares the model with the baseline. It uses the loss of the job's versions
+// baselineVerdict returns a sentence that compares the model with the baseline. It uses the loss of the job's versions
 // (r.Served), or the progressive loss if no version was scored.
-func (l *learner) verdict(r Result) string {
+func (l *learner) baselineVerdict(r Result) string {
 	const worth = 0.005 // a relative difference in loss below this counts as no difference
 	loss, baseline := r.Loss, r.ConstantLoss
 	if s := r.Served; s != nil {

@@ -19,9 +19,9 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// submit starts a job, or returns an earlier job that was trained on the same rows. It also returns the number of
+// submitOrReuse starts a job, or returns an earlier job that was trained on the same rows. It also returns the number of
 // examples that were trained before this call.
-func (l *learner) submit(ctx context.Context, c *connect.Cluster, stream source.Stream, have int64) (st jobs.Status, before int64, err error) {
+func (l *learner) submitOrReuse(ctx context.Context, c *connect.Cluster, stream source.Stream, have int64) (st jobs.Status, before int64, err error) {
 	job := &jobs.Submission{File: "the job", UntilEnd: true}
 	requested := l.Job.Model
 	for i := 0; ; i++ {
@@ -74,7 +74,7 @@ func (l *learner) submit(ctx context.Context, c *connect.Cluster, stream source.
 		}
 		learned := was.Cut.Rows()
 		switch {
-		case was.Alerts != nil && was.Alerts.Budget != l.Job.Budget():
+		case was.Alerts != nil && was.Alerts.Budget != l.Job.AlertBudget():
 			if !tidemill.JobOver(was.State) {
 				continue
 			}
@@ -97,21 +97,21 @@ func (l *learner) submit(ctx context.Context, c *connect.Cluster, stream source.
 	if l.named && l.Job.Model != requested {
 		l.notes = append(l.notes, fmt.Sprintf("model %s predicts another label, has another task, or is still training, so the new model is named %s", requested, l.Job.Model))
 	}
-	st, err = l.start(ctx, c, job)
+	st, err = l.submitJob(ctx, c, job)
 	l.submitted = err == nil
 	return st, before, err
 }
 
-// start submits the job. If the cluster refuses the default label delay, start submits the job again without it. That
+// submitJob submits the job. If the cluster refuses the default label delay, start submits the job again without it. That
 // happens if the cluster runs an older release, or the job continues an earlier job whose training rules predate label
 // delays. An older trainer reports the delay only as an unknown key.
-func (l *learner) start(ctx context.Context, c *connect.Cluster, job *jobs.Submission) (jobs.Status, error) {
+func (l *learner) submitJob(ctx context.Context, c *connect.Cluster, job *jobs.Submission) (jobs.Status, error) {
 	job.YAML = l.Job.YAML()
 	sub, err := c.Submit(ctx, job)
 	if l.Job.Delay.Given || !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "delay") {
 		return sub.Status, err
 	}
-	l.Job.Delay = jobfile.Delay{}
+	l.Job.Delay = jobfile.DelayFlag{}
 	job.YAML = l.Job.YAML()
 	if sub, err = c.Submit(ctx, job); err == nil {
 		l.notes = append(l.notes, "the job uses an older edition of the rules, which assumes no label delay: the model may do worse on later rows than its loss suggests")

@@ -6,8 +6,8 @@ import (
 	"github.com/tidemill/tidemill/internal/process"
 )
 
-// Stage holds the time that one stage of Run took.
-type Stage struct {
+// StageTiming holds the time that one stage of Run took.
+type StageTiming struct {
 	Name    string  `json:"name"`
 	Seconds float64 `json:"seconds"`
 	// CPUSeconds is the CPU time of this process. It includes the node's only if Run has started the node.
@@ -27,7 +27,7 @@ const (
 
 // stopwatch records consecutive stages.
 type stopwatch struct {
-	stages []Stage
+	stages []StageTiming
 	began  time.Time // start of the current stage
 	cpu    float64   // CPU time at that start
 }
@@ -40,6 +40,6 @@ func (w *stopwatch) end(name string) {
 		return
 	}
 	now, cpu := time.Now(), process.CPUSeconds()
-	w.stages = append(w.stages, Stage{Name: name, Seconds: now.Sub(w.began).Seconds(), CPUSeconds: cpu - w.cpu})
+	w.stages = append(w.stages, StageTiming{Name: name, Seconds: now.Sub(w.began).Seconds(), CPUSeconds: cpu - w.cpu})
 	w.began, w.cpu = now, cpu
 }

@@ -64,7 +64,7 @@ func export(ctx context.Context, c *connect.Cluster, f *ExportOptions) (*Exporte
 		return nil, err
 	}
 	defer store.Close()
-	m, err := exported.Find(ctx, store, model, version)
+	m, err := exported.FindManifest(ctx, store, model, version)
 	if err != nil {
 		return nil, err
 	}

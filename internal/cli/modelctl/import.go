@@ -59,7 +59,7 @@ func Import(ctx context.Context, opts ImportOptions) (jobs.Imported, error) {
 			return jobs.Imported{}, err
 		}
 	}
-	return connect.Call(ctx, c, func(ctx context.Context) (jobs.Imported, error) { return c.Jobs.Import(ctx, o) })
+	return connect.CallWithRetry(ctx, c, func(ctx context.Context) (jobs.Imported, error) { return c.Jobs.Import(ctx, o) })
 }
 
 // checkedRows is the number of rows that are read from the file of --check.
@@ -68,7 +68,7 @@ const checkedRows = 1000
 // rowsToCheck encodes the first rows of a file. The model's inputs get the types that they have in the topic.
 func rowsToCheck(ctx context.Context, c *connect.Cluster, imp *ImportOptions) ([]byte, error) {
 	o, name := &imp.Import, imp.CheckPath
-	preview, err := connect.Call(ctx, c, func(ctx context.Context) (jobs.ImportPreview, error) { return c.Jobs.PreviewImport(ctx, o, "") })
+	preview, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (jobs.ImportPreview, error) { return c.Jobs.PreviewImport(ctx, o, "") })
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func rowsToCheck(ctx context.Context, c *connect.Cluster, imp *ImportOptions) ([
 		return nil, err
 	}
 	defer topic.Release()
-	opts := file.Options{Parquet: imp.Parquet, Names: colname.Of(topic.Schema()), Types: map[string]arrow.DataType{}}
+	opts := file.Options{Parquet: imp.Parquet, Names: colname.FromSchema(topic.Schema()), Types: map[string]arrow.DataType{}}
 	for _, j := range preview.Joins {
 		// The types of integer columns are left to inference, because pandas writes 7 as 7.0 in a column with missing
 		// values.

@@ -54,7 +54,7 @@ func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options
 	if o.Path == "" && out.History.Label.Type == tidemill.Regression {
 		// The report is complete without these charts, so a model that cannot be evaluated is no error.
 		if e, err := c.History.Curves(ctx, model); err == nil {
-			drawn.Forecasts = chart.Forecasts(e.Label.Column, e.Diagnostics.Tracks, e.Diagnostics.TrackShare)
+			drawn.Forecasts = chart.ForecastFigures(e.Label.Column, e.Diagnostics.Tracks, e.Diagnostics.TrackShare)
 		}
 	}
 	rows, past := drawn.Figures()
@@ -65,11 +65,11 @@ func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options
 
 // modelHistory returns a model's history, and a sentence that names its champion.
 func modelHistory(ctx context.Context, c *connect.Cluster, model string) (*quality.Model, string, error) {
-	judged, err := connect.Call(ctx, c, func(ctx context.Context) (*quality.Judged, error) { return c.History.Judged(ctx, model, 0, 0) })
+	judged, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (*quality.GateRecords, error) { return c.History.Judged(ctx, model, 0, 0) })
 	if err != nil {
 		return nil, "", err
 	}
-	m := &quality.Model{Judged: *judged, Now: quality.Now{At: time.Now().UnixMilli()}}
+	m := &quality.Model{GateRecords: *judged, Now: quality.Now{At: time.Now().UnixMilli()}}
 	var list []jobs.Status
 	if err := c.Command(ctx, "", jobs.VerbJobs, nil, &list); err != nil {
 		return nil, "", err
@@ -87,7 +87,7 @@ func modelHistory(ctx context.Context, c *connect.Cluster, model string) (*quali
 			serves = fmt.Sprintf("Version %d serves", j.Champion)
 		}
 		m.Now = jobs.Now(j)
-		m.Learned, err = connect.Call(ctx, c, func(ctx context.Context) (progress.Curve, error) { return quality.AskLearned(ctx, c.History, j.Job) })
+		m.Learned, err = connect.CallWithRetry(ctx, c, func(ctx context.Context) (progress.Curve, error) { return quality.AskLearned(ctx, c.History, j.Job) })
 		return m, serves, err
 	}
 	if len(m.Versions) == 0 {
@@ -106,7 +106,7 @@ func (r *Report) page(rows string) *chart.Report {
 			Diagnostics: e.Diagnostics, Reasons: e.Reasons,
 		}
 		if e.Budgets != nil {
-			head, budgets := e.BudgetTable(chart.Optional)
+			head, budgets := e.BudgetTable(chart.FormatOptional)
 			page.Evaluation.Budgets = append([][]string{head}, budgets...)
 		}
 	}

@@ -36,7 +36,7 @@ func Model(s string) (model, version string, err error) {
 
 // ModelOrLabel parses MODEL, MODEL@V, MODEL@previous or MODEL@LABEL.
 func ModelOrLabel(s string) (model, version string, err error) {
-	if model, name, has := strings.Cut(s, "@"); has && (name == "previous" || registry.CheckLabel(name) == nil) {
+	if model, name, has := strings.Cut(s, "@"); has && (name == "previous" || registry.CheckVersionLabel(name) == nil) {
 		return model, name, snapshot.CheckName("model", model)
 	}
 	return Model(s)
@@ -58,8 +58,8 @@ func Bytes(s string) (int64, error) {
 	return n * scale, nil
 }
 
-// Age parses a duration, and also accepts whole days (7d) and weeks (4w).
-func Age(s string) (time.Duration, error) {
+// Duration parses a duration, and also accepts whole days (7d) and weeks (4w).
+func Duration(s string) (time.Duration, error) {
 	for unit, hours := range map[string]int{"d": 24, "w": 7 * 24} {
 		if n, err := strconv.Atoi(strings.TrimSuffix(s, unit)); err == nil && strings.HasSuffix(s, unit) && n > 0 && n < 1e5 {
 			return time.Duration(n*hours) * time.Hour, nil
@@ -77,7 +77,7 @@ func Keep(s string) (source.Keep, error) {
 	}
 	for part := range strings.SplitSeq(s, ",") {
 		part = strings.TrimSpace(part)
-		age, ageErr := Age(part)
+		age, ageErr := Duration(part)
 		bytes, sizeErr := Bytes(part)
 		switch {
 		case part == "room" && !k.Room:

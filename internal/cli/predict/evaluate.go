@@ -28,7 +28,7 @@ func Evaluate(ctx context.Context, o Options, metrics evaluator.Options) (*evalu
 		}
 	}
 	q.pins = true
-	if err := q.describe(requests); err != nil {
+	if err := q.loadColumnTypes(requests); err != nil {
 		return nil, err
 	}
 	v, r, disconnect, err := q.openReplay(ctx, onTopic)
@@ -50,7 +50,7 @@ func Evaluate(ctx context.Context, o Options, metrics evaluator.Options) (*evalu
 	if onTopic {
 		return e.OnTopic(requests, o.Path)
 	}
-	t, done, err := openTable(o.Console, q.name, q.in, q.replayOptions(ctx, &r), windowed.Needed(r.Spec))
+	t, done, err := openTable(o.Console, q.name, q.in, q.replayOptions(ctx, &r), windowed.KeepsKeyState(r.Spec))
 	if err != nil {
 		return nil, err
 	}

@@ -42,8 +42,8 @@ type Explanation struct {
 	Classes []string `json:"classes,omitempty"`
 	// Background names the reference rows against which contributions are measured. It is "recent" for a sample of the
 	// topic's recent rows, or "probes" for the rows stored with the version, if the node could not read the topic.
-	Background string           `json:"background,omitempty"`
-	Words      []oipclient.Word `json:"words,omitempty"` // Words holds the contribution of each word in the text columns, the largest first.
+	Background string                       `json:"background,omitempty"`
+	Words      []oipclient.WordContribution `json:"words,omitempty"` // Words holds the contribution of each word in the text columns, the largest first.
 
 	// Summary has the same facts in the form in which they are printed for people.
 	Summary Summary `json:"-"`
@@ -99,7 +99,7 @@ func (q *session) explainer(ctx context.Context, each func(*Explanation) error) 
 			return q.client.Explain(ctx, q.model, version, columns, part, made, detail)
 		})
 		if err == nil && q.pins {
-			err = q.pinned.Answered(e.Version)
+			err = q.pinned.CheckAnswerVersion(e.Version)
 		}
 		return e, err
 	}
@@ -135,8 +135,8 @@ func (q *session) explainer(ctx context.Context, each func(*Explanation) error) 
 	}
 }
 
-// likeliest returns the output of row i with the highest prediction.
-func likeliest(e *oipclient.Explained, i int) int {
+// likeliestOutput returns the output of row i with the highest prediction.
+func likeliestOutput(e *oipclient.Explained, i int) int {
 	row := e.Predictions[i*e.Outputs : (i+1)*e.Outputs]
 	return slices.Index(row, slices.Max(row))
 }
@@ -150,7 +150,7 @@ func className(e *oipclient.Explained, i int) string {
 	case e.Outputs == 1:
 		return e.Contributions.Classes[1]
 	}
-	return e.Contributions.Classes[likeliest(e, i)]
+	return e.Contributions.Classes[likeliestOutput(e, i)]
 }
 
 // contributionsOf returns the contributions to the prediction of row i, the largest first, and the base value.

@@ -31,7 +31,7 @@ func trained(t *testing.T) connect.Target {
 		_, err = s.Send(ctx, c)
 	}
 	if err == nil {
-		_, err = jobctl.Wait(ctx, c, "m", jobctl.Condition{State: tidemill.JobFinished, Champion: 3}, func(jobs.Status) {})
+		_, err = jobctl.Wait(ctx, c, "m", jobctl.WaitCondition{State: tidemill.JobFinished, Champion: 3}, func(jobs.Status) {})
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -16,27 +16,27 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Written describes the table that Write wrote.
-type Written struct {
+// WriteResult describes the table that Write wrote.
+type WriteResult struct {
 	Output string `json:"output"`
 	Rows   int64  `json:"rows"`
 }
 
 // Write writes the rows with their predictions to the table at path, whose extension selects the format. The table appears only once
 // it is complete.
-func Write(ctx context.Context, o Options, path string, newParquet input.NewParquet) (Written, error) {
+func Write(ctx context.Context, o Options, path string, newParquet input.NewParquet) (WriteResult, error) {
 	ctx, q, err := open(ctx, &o)
 	if err != nil {
-		return Written{}, err
+		return WriteResult{}, err
 	}
 	defer q.close()
 	out, err := input.CreateTable(path, newParquet)
 	if err != nil {
-		return Written{}, err
+		return WriteResult{}, err
 	}
-	written := Written{Output: path}
+	written := WriteResult{Output: path}
 	err = out.Close(q.eachChunk(ctx, func(columns []string, c file.Chunk) error {
-		ans, err := q.request(ctx, columns, c)
+		ans, err := q.predictChunk(ctx, columns, c)
 		if err == nil && out.Schema() == nil {
 			err = out.Begin(c.Rows.Schema(), addedFields(ans, q.named))
 		}

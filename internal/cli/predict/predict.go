@@ -61,11 +61,11 @@ type Prediction struct {
 	// Text is Prediction formatted for people.
 	Text string `json:"-"`
 	// Named holds the further outputs that were requested. Each is a field of the JSON object.
-	Named []Named `json:"-"`
+	Named []NamedOutput `json:"-"`
 }
 
-// Named is the value of a named output, such as a quantile, for one row.
-type Named struct {
+// NamedOutput is the value of a named output, such as a quantile, for one row.
+type NamedOutput struct {
 	Name, Text string
 	JSON       []byte
 }
@@ -83,16 +83,16 @@ func (p Prediction) MarshalJSON() ([]byte, error) {
 	return b, nil
 }
 
-// namedOf returns the named outputs of row i.
-func (q *session) namedOf(ans oipclient.Answer, i int) (all []Named) {
+// namedOutputs returns the named outputs of row i.
+func (q *session) namedOutputs(ans oipclient.Answer, i int) (all []NamedOutput) {
 	for k, col := range ans.Named {
-		n := Named{Name: q.named[k], Text: display.Value(col, i), JSON: source.AppendJSONValue(nil, col, i)}
+		n := NamedOutput{Name: q.named[k], Text: display.Value(col, i), JSON: source.AppendJSONValue(nil, col, i)}
 		if numbers, ok := col.(*array.Float64); ok && ans.Wide == nil && col.IsValid(i) {
 			n.Text = fmt.Sprintf("%.4g", numbers.Value(i))
 		}
 		if texts, ok := col.(*array.String); ok && n.Name == predict.WhyOutput {
 			n.JSON = []byte(texts.Value(i))
-			n.Text = anomaly.Words(n.JSON, "")
+			n.Text = anomaly.DescribeReasons(n.JSON, "")
 		}
 		all = append(all, n)
 	}
@@ -107,12 +107,12 @@ func Run(ctx context.Context, o Options, each func(Prediction) error) error {
 	}
 	defer q.close()
 	return q.eachChunk(ctx, func(columns []string, c file.Chunk) error {
-		ans, err := q.request(ctx, columns, c)
+		ans, err := q.predictChunk(ctx, columns, c)
 		if err != nil {
 			return err
 		}
 		for i := range int(c.Rows.NumRows()) {
-			p := Prediction{Row: c.First + int64(i), Version: ans.Version, Cut: ans.Cut, Prediction: jsonValue(ans, i), Text: formatPrediction(ans, i), Named: q.namedOf(ans, i)}
+			p := Prediction{Row: c.First + int64(i), Version: ans.Version, Cut: ans.Cut, Prediction: jsonValue(ans, i), Text: formatPrediction(ans, i), Named: q.namedOutputs(ans, i)}
 			if err := each(p); err != nil {
 				return err
 			}
@@ -148,7 +148,7 @@ func open(ctx context.Context, o *Options) (context.Context, *session, error) {
 
 // eachChunk reads the input, and calls send with each chunk of rows and the names of the columns that the model takes.
 func (q *session) eachChunk(ctx context.Context, send func(columns []string, c file.Chunk) error) error {
-	if err := q.describe(ctx); err != nil {
+	if err := q.loadColumnTypes(ctx); err != nil {
 		return err
 	}
 	each := func(c file.Chunk) error {
@@ -163,7 +163,7 @@ func (q *session) eachChunk(ctx context.Context, send func(columns []string, c f
 		return err
 	}
 	defer rows.Close()
-	if windows := q.signature.Windows(rows.Schema()); len(windows) > 0 && !q.signature.Forecasts() && name != "--row" && !q.explains && q.file == nil {
+	if windows := q.signature.ServerFilledWindows(rows.Schema()); len(windows) > 0 && !q.signature.IsForecaster() && name != "--row" && !q.explains && q.file == nil {
 		con.Notef("the rows are sent as independent requests, so they do not count in each other's windows (%s); add --replay to count them", display.Clip(strings.Join(windows, ", "), 80))
 	}
 	if at := q.signature.Time; at != "" && !rows.Schema().HasField(at) && name != "--row" {

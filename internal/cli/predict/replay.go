@@ -57,14 +57,14 @@ func resolveVersion(ctx context.Context, c *connect.Cluster, q *session) (int64,
 	}
 	for _, v := range versions {
 		if q.version == "" && v.Serves || q.version == strconv.FormatInt(v.Number, 10) || slices.Contains(v.Labels, q.version) {
-			return v.Number, q.pinned.Answered(v.Number)
+			return v.Number, q.pinned.CheckAnswerVersion(v.Number)
 		}
 	}
 	if q.version != "" || len(versions) == 0 {
 		return 0, tidemill.Invalid("the serving node is older than this program, and does not report the number of %s@%s",
 			"give the version's number, which `tidemill versions "+q.model+"` lists", q.model, q.version)
 	}
-	return versions[len(versions)-1].Number, q.pinned.Answered(0)
+	return versions[len(versions)-1].Number, q.pinned.CheckAnswerVersion(0)
 }
 
 // openReplay returns the pinned version, a Replay for its job, and the function that closes the Replay's connections.
@@ -92,7 +92,7 @@ func (q *session) openReplay(ctx context.Context, needsStream bool) (v tidemill.
 // an unreachable stream is not an error: the Replay then works without the topic.
 func newReplay(ctx context.Context, p *connect.Target, c *connect.Cluster, url string, v judge.Explanation, needsStream bool) (evaluator.Replay, func(), error) {
 	r := evaluator.Replay{Spec: v.Spec, Job: v.Job}
-	if !needsStream && !windowed.Needed(v.Spec) && v.Spec.Where == "" {
+	if !needsStream && !windowed.KeepsKeyState(v.Spec) && v.Spec.Where == "" {
 		return r, func() {}, nil
 	}
 	var err error
@@ -130,7 +130,7 @@ func (q *session) replayOptions(ctx context.Context, r *evaluator.Replay) file.O
 		}
 	}
 	for _, f := range fields {
-		if id := f.Type.ID(); (id == arrow.STRING || id == arrow.FLOAT64) && opts.Types[f.Name] == nil && slices.Contains(expr.Names(r.Spec.Where), f.Name) {
+		if id := f.Type.ID(); (id == arrow.STRING || id == arrow.FLOAT64) && opts.Types[f.Name] == nil && slices.Contains(expr.ReferencedColumns(r.Spec.Where), f.Name) {
 			opts.Types[f.Name] = f.Type
 		}
 	}
@@ -204,7 +204,7 @@ func (q *session) replayInput(ctx context.Context, send func(file.Chunk) error) 
 		return err
 	}
 	defer disconnect()
-	t, done, err := openTable(q.Console, q.name, q.in, q.replayOptions(ctx, &r), windowed.Needed(r.Spec))
+	t, done, err := openTable(q.Console, q.name, q.in, q.replayOptions(ctx, &r), windowed.KeepsKeyState(r.Spec))
 	if err != nil {
 		return err
 	}

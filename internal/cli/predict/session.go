@@ -36,11 +36,11 @@ type session struct {
 	in   io.Reader
 	opts file.Options // Options.Read, completed with the input's format and the types of the model's columns
 
-	named     []string              // named outputs to request besides the prediction
-	explains  bool                  // whether the requests are for explanations
-	pins      bool                  // whether one stored version answers all rows
-	pinned    *oipclient.Pinned     // the version that predicts all rows, if the session pins one; set by describe
-	signature oipclient.Description // the version's inputs and computed columns; set by describe
+	named     []string                 // named outputs to request besides the prediction
+	explains  bool                     // whether the requests are for explanations
+	pins      bool                     // whether one stored version answers all rows
+	pinned    *oipclient.PinnedVersion // the version that predicts all rows, if the session pins one; set by describe
+	signature oipclient.ModelMetadata  // the version's inputs and computed columns; set by describe
 }
 
 // close releases the pinned version, the input and the connection.
@@ -105,14 +105,14 @@ var arrowTypes = map[string]arrow.DataType{
 	"BOOL": arrow.FixedWidthTypes.Boolean, "BYTES": arrow.BinaryTypes.String,
 }
 
-// describe finds the columns that a version takes, and sets their types in q.opts. If q.pins is set, it pins the version.
-func (q *session) describe(ctx context.Context) error {
+// loadColumnTypes finds the columns that a version takes, and sets their types in q.opts. If q.pins is set, it pins the version.
+func (q *session) loadColumnTypes(ctx context.Context) error {
 	noted := false
-	takes, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() (takes oipclient.Description, err error) {
+	takes, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() (takes oipclient.ModelMetadata, err error) {
 		if !q.pins {
 			takes, err = q.client.Describe(ctx, q.model, q.version)
 		} else if q.pinned, err = q.client.Pin(ctx, q.model, q.version); err == nil {
-			takes, q.closers = q.pinned.Description, append(q.closers, q.pinned.Close)
+			takes, q.closers = q.pinned.ModelMetadata, append(q.closers, q.pinned.Close)
 		}
 		if !errors.Is(err, tidemill.ErrNotReady) && (q.version != "" || !errors.Is(err, tidemill.ErrNotFound)) {
 			return takes, err
@@ -156,8 +156,8 @@ func (q *session) describe(ctx context.Context) error {
 	return nil
 }
 
-// request returns the predictions of one chunk of rows.
-func (q *session) request(ctx context.Context, columns []string, c file.Chunk) (oipclient.Answer, error) {
+// predictChunk returns the predictions of one chunk of rows.
+func (q *session) predictChunk(ctx context.Context, columns []string, c file.Chunk) (oipclient.Answer, error) {
 	if q.pins {
 		ans, err := q.pinned.Predict(ctx, c.Rows, q.named...)
 		return ans, q.addRemedy(ctx, err)
@@ -182,5 +182,5 @@ func checkAnswer(ans oipclient.Answer, c file.Chunk) error {
 }
 
 func (q *session) addRemedy(ctx context.Context, err error) error {
-	return connect.Unreachable(ctx, err, "serving node", q.addr, "--serving")
+	return connect.ExplainUnreachable(ctx, err, "serving node", q.addr, "--serving")
 }

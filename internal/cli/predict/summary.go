@@ -35,7 +35,7 @@ type Term struct {
 
 // summarize returns the summary of row i of a chunk.
 func summarize(e *oipclient.Explained, c file.Chunk, i int) Summary {
-	best := likeliest(e, i)
+	best := likeliestOutput(e, i)
 	s := Summary{Prediction: formatPrediction(e.Answer, i), Probability: e.Predictions[i*e.Outputs+best], Words: wordTerms(e, i)}
 	for k, col := range e.Made.Columns() {
 		s.Computed = append(s.Computed, Term{Column: e.Made.ColumnName(k), Value: string(rows.AppendJSONValue(nil, col, i))})
@@ -79,7 +79,7 @@ func wordTerms(e *oipclient.Explained, i int) (terms []Term) {
 	}
 	for _, w := range e.Words[i] {
 		if byClass, ok := w.Value.([]any); ok && len(byClass) == e.Outputs {
-			w.Value = byClass[likeliest(e, i)]
+			w.Value = byClass[likeliestOutput(e, i)]
 		}
 		if x, _ := w.Value.(float64); math.Abs(x) >= 1e-5 {
 			terms = append(terms, Term{Column: w.Column, Value: w.Word, Contribution: x})

@@ -39,7 +39,7 @@ func diagnoseUnserved(ctx context.Context, p *connect.Target, model string) erro
 		}
 		newest = &versions[i]
 	}
-	list, err := connect.Call(ctx, c, c.Jobs.List)
+	list, err := connect.CallWithRetry(ctx, c, c.Jobs.List)
 	if err != nil {
 		return nil
 	}

@@ -64,7 +64,7 @@ func (f *Options) Config() (node.Config, error) {
 			return c, err
 		}
 	}
-	if err := f.addresses(&c); err != nil {
+	if err := f.resolveAddresses(&c); err != nil {
 		return c, err
 	}
 	key := f.GossipKey
@@ -93,8 +93,8 @@ func (f *Options) useDevice() error {
 	return cuda.Driver().Err
 }
 
-// addresses applies --listen to every address without its own flag, and adds the host to addresses that have only a port.
-func (f *Options) addresses(c *node.Config) error {
+// resolveAddresses applies --listen to every address without its own flag, and adds the host to addresses that have only a port.
+func (f *Options) resolveAddresses(c *node.Config) error {
 	host, port := f.Listen, ""
 	if strings.Contains(host, ":") && net.ParseIP(host) == nil {
 		var err error

@@ -60,7 +60,7 @@ func formerReaders(ctx context.Context, p *connect.Target, topic string) (names 
 		return nil, err
 	}
 	defer c.Close()
-	list, err := connect.Call(ctx, c, c.Jobs.List)
+	list, err := connect.CallWithRetry(ctx, c, c.Jobs.List)
 	if err != nil {
 		return nil, err
 	}

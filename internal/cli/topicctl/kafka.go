@@ -27,7 +27,7 @@ func kafkaJob(ctx context.Context, o *Options) (_ *tidemill.Spec, err error) {
 		return nil, tidemill.Invalid("--registry needs --kafka", "name a broker with --kafka HOST:PORT")
 	case k != nil:
 		k.Registry = cmp.Or(o.Registry, p.DefaultRegistry())
-		if k.Format, err = kafka.Detect(ctx, kafka.Config{Spec: k}, topic); err != nil {
+		if k.Format, err = kafka.DetectFormat(ctx, kafka.Config{Spec: k}, topic); err != nil {
 			return nil, err
 		}
 		k.Compacted = true // accept a compacted topic, because it is only displayed and not trained on
@@ -63,7 +63,7 @@ func findKafkaJob(ctx context.Context, con display.Console, p *connect.Target, t
 		return nil, notFound
 	}
 	defer c.Close()
-	list, _ := connect.Call(ctx, c, c.Jobs.List)
+	list, _ := connect.CallWithRetry(ctx, c, c.Jobs.List)
 	var found *tidemill.Spec
 	for _, st := range list {
 		if st.Topic != topic {

@@ -8,7 +8,7 @@ import (
 )
 
 // List returns the disk usage of every topic. url, if set, replaces the target's stream URL.
-func List(ctx context.Context, p *connect.Target, url string) ([]diskspace.Topic, error) {
+func List(ctx context.Context, p *connect.Target, url string) ([]diskspace.TopicUsage, error) {
 	stream, disconnect, err := p.OpenStream(ctx, url)
 	if err != nil {
 		return nil, err
@@ -20,5 +20,5 @@ func List(ctx context.Context, p *connect.Target, url string) ([]diskspace.Topic
 	if err != nil {
 		return nil, err
 	}
-	return diskspace.Topics(parts), nil
+	return diskspace.UsageByTopic(parts), nil
 }

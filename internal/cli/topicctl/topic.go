@@ -63,7 +63,7 @@ func retentionOf(k source.Keep) *Retention {
 // Options selects a topic, and the changes to make to it.
 type Options struct {
 	Name      string
-	Change    topics.Settings // settings to change; the zero value changes nothing
+	Change    topics.TopicChanges // settings to change; the zero value changes nothing
 	Target    connect.Target
 	StreamURL string // URL of the stream to use instead of the target's stream
 
@@ -100,7 +100,7 @@ func Open(ctx context.Context, o Options) (*Topic, error) {
 	if job == nil {
 		return nil, err
 	}
-	if o.Change != (topics.Settings{}) {
+	if o.Change != (topics.TopicChanges{}) {
 		return nil, tidemill.Invalid("topic %q is in Kafka", "change its partitions and retention with Kafka's own tools", o.Name)
 	}
 	// Start at the latest offset, so that even a topic without a usable row can be shown, with notes on its records.
@@ -128,10 +128,10 @@ func openInStream(ctx context.Context, o *Options) (*Topic, error) {
 		return nil, err
 	}
 	t := &Topic{topic: topic, close: func() { topic.Close(); closeStream() }}
-	if o.Change != (topics.Settings{}) {
+	if o.Change != (topics.TopicChanges{}) {
 		err = o.Target.ConfigureTopic(ctx, stream, topic, o.Change)
 	}
-	if k, ok := stream.(source.Keeper); ok && err == nil {
+	if k, ok := stream.(source.RetentionStream); ok && err == nil {
 		t.Keep, err = k.Keep(ctx, o.Name)
 	}
 	if err == nil {

@@ -66,9 +66,9 @@ func (n *Network) InFlight() (held, moving int64) {
 	return n.held, n.moving.Load()
 }
 
-// admit counts size bytes as in flight, and returns their time of delivery. After Hold it also returns a channel that
+// scheduleDelivery counts size bytes as in flight, and returns their time of delivery. After Hold it also returns a channel that
 // the next Release closes; otherwise the channel is nil.
-func (n *Network) admit(size int) (due time.Time, gate <-chan struct{}) {
+func (n *Network) scheduleDelivery(size int) (due time.Time, gate <-chan struct{}) {
 	due = time.Now().Add(time.Duration(n.oneWay.Load()))
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -22,8 +22,8 @@ type buffer [bufferBytes]byte
 
 var buffers = sync.Pool{New: func() any { return new(buffer) }}
 
-// piece is the result of one read.
-type piece struct {
+// delayedChunk is the result of one read.
+type delayedChunk struct {
 	data []byte
 	err  error // error of the read; a piece with an error is the last
 	due  time.Time
@@ -34,8 +34,8 @@ type piece struct {
 // relay copies one direction of a connection until it ends. An end of file is passed on after the delay, and leaves the
 // other direction open. Any other error closes both.
 func (n *Network) relay(to, from *net.TCPConn, count *atomic.Int64) {
-	pieces := make(chan piece, maxPieces)
-	go n.receive(pieces, from, count)
+	pieces := make(chan delayedChunk, maxPieces)
+	go n.readChunks(pieces, from, count)
 	clock, err := newSleeper()
 	if err != nil {
 		from.Close()
@@ -64,16 +64,16 @@ func (n *Network) relay(to, from *net.TCPConn, count *atomic.Int64) {
 	}
 }
 
-// receive reads from a connection until a read fails, and then closes pieces.
-func (n *Network) receive(pieces chan<- piece, from *net.TCPConn, count *atomic.Int64) {
+// readChunks reads from a connection until a read fails, and then closes pieces.
+func (n *Network) readChunks(pieces chan<- delayedChunk, from *net.TCPConn, count *atomic.Int64) {
 	defer close(pieces)
 	for {
 		buf := buffers.Get().(*buffer)
 		for rest := buf[:]; len(rest) >= minRead; {
 			size, err := from.Read(rest)
 			count.Add(int64(size))
-			p := piece{data: rest[:size], err: err}
-			p.due, p.gate = n.admit(size)
+			p := delayedChunk{data: rest[:size], err: err}
+			p.due, p.gate = n.scheduleDelivery(size)
 			if rest = rest[size:]; len(rest) < minRead || err != nil {
 				p.free = buf
 			}
@@ -86,7 +86,7 @@ func (n *Network) receive(pieces chan<- piece, from *net.TCPConn, count *atomic.
 }
 
 // deliver waits until a piece is due and writes it.
-func deliver(to *net.TCPConn, p *piece, clock *sleeper) error {
+func deliver(to *net.TCPConn, p *delayedChunk, clock *sleeper) error {
 	if wait := time.Until(p.due); wait > 0 {
 		if err := clock.sleep(wait); err != nil {
 			return err

@@ -18,8 +18,8 @@ import (
 // PowerRows is the usual number of rows for the power example in a test.
 const PowerRows = 3000
 
-// Power returns the power example's job and the first n rows of its data.
-func Power(t *testing.T, n int) (yaml, csv []byte) {
+// PowerExample returns the power example's job and the first n rows of its data.
+func PowerExample(t *testing.T, n int) (yaml, csv []byte) {
 	t.Helper()
 	yaml, err := examples.FS.ReadFile("power/job.yaml")
 	if err != nil {
@@ -47,15 +47,15 @@ func Lines(text []byte, from, to int) []byte {
 	return append(bytes.Clone(all[0]), bytes.Join(all[1+from:1+to], nil)...)
 }
 
-// Payments is the schema of the rows of Paid.
+// Payments is the schema of the rows of RandomPayments.
 var Payments = arrow.NewSchema([]arrow.Field{
 	{Name: "card", Type: arrow.BinaryTypes.String}, {Name: "shop", Type: arrow.PrimitiveTypes.Int64}, {Name: "cents", Type: arrow.PrimitiveTypes.Int64},
 	{Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ms}, {Name: "fraud", Type: arrow.PrimitiveTypes.Int64},
 }, nil)
 
-// Paid generates a partition's rows. Cards pay occasionally, and some pay in bursts, which are fraud. Some rows arrive
+// RandomPayments generates a partition's rows. Cards pay occasionally, and some pay in bursts, which are fraud. Some rows arrive
 // late.
-func Paid(r *rand.Rand, partition, n int) arrow.RecordBatch {
+func RandomPayments(r *rand.Rand, partition, n int) arrow.RecordBatch {
 	b := array.NewRecordBuilder(memory.DefaultAllocator, Payments)
 	defer b.Release()
 	now, burst, left := int64(1_790_000_000_000), 0, 0

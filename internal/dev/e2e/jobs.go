@@ -31,8 +31,8 @@ func Parse(t *testing.T, yaml []byte, change func(*tidemill.Spec)) *spec.Documen
 	return doc
 }
 
-// Endless is a change for Parse that makes a job wait for new rows at the end of its topic.
-func Endless(s *tidemill.Spec) { s.Train.UntilEnd = false }
+// MakeUnbounded is a change for Parse that makes a job wait for new rows at the end of its topic.
+func MakeUnbounded(s *tidemill.Spec) { s.Train.UntilEnd = false }
 
 // FewVersions is a change for Parse that makes versions only of a job's first and last snapshots. The job also takes no
 // extra snapshots for the gate. That saves most of the work of a small job whose test reads only its final state.
@@ -87,8 +87,8 @@ func (s *System) Status(job string) jobs.Status {
 	return st
 }
 
-// Reach waits until a job is in the given state. It fails the test if the job ends in another state.
-func (s *System) Reach(job, state string) jobs.Status {
+// AwaitState waits until a job is in the given state. It fails the test if the job ends in another state.
+func (s *System) AwaitState(job, state string) jobs.Status {
 	s.T.Helper()
 	var st jobs.Status
 	s.Until("job "+job+" is "+state, func() bool {
@@ -104,14 +104,14 @@ func (s *System) Reach(job, state string) jobs.Status {
 // Finish waits until a job has ended and every candidate has its decision.
 func (s *System) Finish(job string) jobs.Status {
 	s.T.Helper()
-	s.Reach(job, tidemill.JobFinished)
+	s.AwaitState(job, tidemill.JobFinished)
 	s.Until("the last decision on "+job, func() bool { return !s.Jobs().Busy(job) })
 	return s.Status(job)
 }
 
-// Exact waits until an unbounded job has a snapshot with the given number of rows, and checks that each row counts
+// CheckExactlyOnce waits until an unbounded job has a snapshot with the given number of rows, and checks that each row counts
 // once.
-func (s *System) Exact(job string, rows int) {
+func (s *System) CheckExactlyOnce(job string, rows int) {
 	s.T.Helper()
 	s.Until(fmt.Sprintf("job %s has trained %d rows", job, rows), func() bool {
 		st := s.Status(job)
@@ -132,11 +132,11 @@ func (s *System) Exact(job string, rows int) {
 // Manifest returns the manifest of a job's newest snapshot.
 func (s *System) Manifest(job string) *snapshot.Manifest {
 	s.T.Helper()
-	chain, err := snapshot.Snapshots(s.Bucket(), job)
+	chain, err := snapshot.ManifestChain(s.Bucket(), job)
 	if err != nil {
 		s.T.Fatal(err)
 	}
-	_, m, err := snapshot.Latest(s.Ctx, chain)
+	_, m, err := snapshot.LatestRecordNumber(s.Ctx, chain)
 	if err != nil || m == nil {
 		s.T.Fatalf("no manifest: %v", err)
 	}

@@ -13,7 +13,7 @@ import (
 
 // System is a node under test. Its methods fail the test on an error.
 type System struct {
-	*launch.Local
+	*launch.LocalNode
 	T      *testing.T
 	Ctx    context.Context // ends when Stop is called or the test ends
 	cancel context.CancelFunc
@@ -22,17 +22,17 @@ type System struct {
 // Start runs a node in a data directory, and waits until it leads. cfg holds the settings specific to the test.
 func Start(t *testing.T, dir string, cfg node.Config) *System {
 	t.Helper()
-	s := Launch(t, dir, cfg)
+	s := StartWithoutWaiting(t, dir, cfg)
 	s.AwaitLead()
 	return s
 }
 
-// Launch is like Start, but does not wait until the node leads. The node has an HTTP port only if cfg gives one.
-func Launch(t *testing.T, dir string, cfg node.Config) *System {
+// StartWithoutWaiting is like Start, but does not wait until the node leads. The node has an HTTP port only if cfg gives one.
+func StartWithoutWaiting(t *testing.T, dir string, cfg node.Config) *System {
 	t.Helper()
 	cfg.DataDir = dir
 	cfg.HTTP = cmp.Or(cfg.HTTP, "-")
-	s := &System{Local: launchtest.Start(t, cfg), T: t}
+	s := &System{LocalNode: launchtest.Start(t, cfg), T: t}
 	s.Ctx, s.cancel = context.WithCancel(t.Context())
 	return s
 }
@@ -51,15 +51,15 @@ func (s *System) AwaitLead() {
 // fails when it ends.
 func (s *System) Stop() {
 	s.cancel()
-	_ = s.Local.Stop() // launchtest reports the error
+	_ = s.LocalNode.Stop() // launchtest reports the error
 }
 
-// Refused starts a node that must not run, and returns the error with which it ends.
-func Refused(t *testing.T, cfg node.Config) error {
+// StartExpectingError starts a node that must not run, and returns the error with which it ends.
+func StartExpectingError(t *testing.T, cfg node.Config) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), WaitTimeout)
 	defer cancel()
-	return launch.With(ctx, cfg, func(ctx context.Context, _ *launch.Local) error {
+	return launch.WithNode(ctx, cfg, func(ctx context.Context, _ *launch.LocalNode) error {
 		<-ctx.Done()
 		return nil
 	})

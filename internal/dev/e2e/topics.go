@@ -59,8 +59,8 @@ func (s *System) Read(name string, f func(rec arrow.RecordBatch)) {
 	}
 }
 
-// Letters waits until a job's bad rows are in its dead-letter topic, and returns the topic's contents.
-func (s *System) Letters(job string) []deadletter.Letter {
+// AwaitDeadLetters waits until a job's bad rows are in its dead-letter topic, and returns the topic's contents.
+func (s *System) AwaitDeadLetters(job string) []deadletter.Letter {
 	s.T.Helper()
 	st := s.Status(job)
 	s.Until("the dead letters of "+job, func() bool { st = s.Status(job); return st.Bad.Waiting == 0 })
@@ -68,7 +68,7 @@ func (s *System) Letters(job string) []deadletter.Letter {
 		return nil
 	}
 	var out []deadletter.Letter
-	s.Read(deadletter.Topic(job), func(rec arrow.RecordBatch) {
+	s.Read(deadletter.TopicName(job), func(rec arrow.RecordBatch) {
 		letters, err := deadletter.Read(rec)
 		if err != nil {
 			s.T.Fatal(err)

@@ -39,8 +39,8 @@ func (s *System) Rebuild(model string, version, since int64) *rebuild.Result {
 	return r
 }
 
-// Rebuilds checks that a model's newest version can be rebuilt both from the first row and from the nearest snapshot.
-func (s *System) Rebuilds(model string) {
+// CheckRebuild checks that a model's newest version can be rebuilt both from the first row and from the nearest snapshot.
+func (s *System) CheckRebuild(model string) {
 	s.T.Helper()
 	var version int64
 	s.Until("a version of the newest snapshot", func() bool {

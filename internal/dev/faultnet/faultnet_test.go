@@ -84,11 +84,11 @@ func TestWorsen(t *testing.T) {
 	n := newNetwork(t)
 	_, c := dial(t, n)
 	roundTrip(t, c)
-	n.Worsen("far", Link{Delay: 30 * time.Millisecond})
+	n.DegradeLink("far", Link{Delay: 30 * time.Millisecond})
 	if took := roundTrip(t, c); took < 60*time.Millisecond {
 		t.Errorf("a round trip over a link with 30 ms each way took %v", took)
 	}
-	n.Worsen("near", Link{Loss: 1, Again: 40 * time.Millisecond})
+	n.DegradeLink("near", Link{Loss: 1, Again: 40 * time.Millisecond})
 	if took := roundTrip(t, c); took < 140*time.Millisecond {
 		t.Errorf("with each packet sent twice it took %v", took)
 	}
@@ -107,7 +107,7 @@ func TestJoin(t *testing.T) {
 	n := newNetwork(t)
 	_, c := dial(t, n)
 	roundTrip(t, c)
-	n.Worsen("far", Link{Delay: time.Millisecond})
+	n.DegradeLink("far", Link{Delay: time.Millisecond})
 	n.Cut("far")
 	if _, err := c.Write([]byte{7}); err != nil {
 		t.Fatal(err)
@@ -133,10 +133,10 @@ func TestOneWay(t *testing.T) {
 		arrives  bool // true if bytes from the near host reach the far host
 		answered bool // true if bytes from the far host reach the near host
 	}{
-		{"the asker is mute", func(n *Network) { n.Mute("near") }, false, true},
-		{"the asker is deaf", func(n *Network) { n.Deafen("near") }, true, false},
-		{"the asked is mute", func(n *Network) { n.Mute("far") }, true, false},
-		{"the asked is deaf", func(n *Network) { n.Deafen("far") }, false, true},
+		{"the asker is mute", func(n *Network) { n.BlockOutgoing("near") }, false, true},
+		{"the asker is deaf", func(n *Network) { n.BlockIncoming("near") }, true, false},
+		{"the asked is mute", func(n *Network) { n.BlockOutgoing("far") }, true, false},
+		{"the asked is deaf", func(n *Network) { n.BlockIncoming("far") }, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			n := newNetwork(t)
@@ -251,7 +251,7 @@ func TestBlock(t *testing.T) {
 	passes := func(from, to string) bool {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		return n.passes(from, to)
+		return n.canReach(from, to)
 	}
 	unblock := n.Block("far", "third")
 	n.Join()
@@ -265,11 +265,11 @@ func TestBlock(t *testing.T) {
 	}
 }
 
-// After Move, the new outside address leads to the same process.
+// After MovePort, the new outside address leads to the same process.
 func TestMove(t *testing.T) {
 	n := newNetwork(t)
 	was, _ := dial(t, n)
-	now, err := n.Move("far", false, was)
+	now, err := n.MovePort("far", false, was)
 	if err != nil || now.Inside != was.Inside || now.Outside == was.Outside {
 		t.Fatalf("%+v has become %+v: %v", was, now, err)
 	}
@@ -280,7 +280,7 @@ func TestMove(t *testing.T) {
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(patience))
 	roundTrip(t, c)
-	if _, err := n.Move("far", false, was); err == nil {
+	if _, err := n.MovePort("far", false, was); err == nil {
 		t.Error("the old port is still there")
 	}
 }

@@ -30,7 +30,7 @@ type Network struct {
 	closers map[string]func()      // function that closes each port, keyed by outside address
 	links   map[string]Link        // degraded links, by host
 	changed chan struct{}          // closed and replaced whenever the set of faults changes
-	conns   map[net.Conn]*wire
+	conns   map[net.Conn]*hostConn
 	closed  bool
 }
 
@@ -56,7 +56,7 @@ func New(seed uint64) (*Network, error) {
 	return &Network{
 		done: make(chan struct{}), pids: map[string]int{}, inside: map[string]string{}, links: map[string]Link{},
 		blocked: map[[2]string]struct{}{}, closers: map[string]func(){},
-		changed: make(chan struct{}), conns: map[net.Conn]*wire{}, rng: rand.New(rand.NewPCG(seed, 0)),
+		changed: make(chan struct{}), conns: map[net.Conn]*hostConn{}, rng: rand.New(rand.NewPCG(seed, 0)),
 	}, nil
 }
 
@@ -84,7 +84,7 @@ type Port struct {
 
 // insideIP is the IP address on which processes listen. Their peers dial the proxy at another IP address, so a process
 // and its proxy can use the same port number. Only this package uses insideIP, so the proxy's number is free there,
-// unless a process kept that number when Move gave it a new proxy port.
+// unless a process kept that number when MovePort gave it a new proxy port.
 var insideIP = net.IPv4(127, 0, 77, 1)
 
 // insideFree returns an error if a process listens on a port number at insideIP.
@@ -99,8 +99,8 @@ func insideFree(port int) error {
 // Listen creates a TCP port for a host. If udp is true, it also creates a UDP port with the same number.
 func (n *Network) Listen(host string, udp bool) (Port, error) { return n.listen(host, udp, nil) }
 
-// Move gives port p of a host another outside address. The old one refuses new connections from now on, and the inside address stays.
-func (n *Network) Move(host string, udp bool, p Port) (Port, error) {
+// MovePort gives port p of a host another outside address. The old one refuses new connections from now on, and the inside address stays.
+func (n *Network) MovePort(host string, udp bool, p Port) (Port, error) {
 	n.mu.Lock()
 	closeOld := n.closers[p.Outside]
 	delete(n.closers, p.Outside)
@@ -153,7 +153,7 @@ func (n *Network) listen(host string, udp bool, inside *net.UDPAddr) (Port, erro
 	n.mu.Unlock()
 	n.wg.Go(func() { n.accept(tcp, host, p.Inside) })
 	if packets != nil {
-		n.wg.Go(func() { n.packets(packets, host, inside) })
+		n.wg.Go(func() { n.forwardPackets(packets, host, inside) })
 	}
 	n.wg.Go(func() { <-n.done; closePort() })
 	return p, nil
@@ -173,9 +173,9 @@ func (n *Network) Cut(hosts ...string) {
 	defer n.mu.Unlock()
 	n.apart = nil
 	if len(hosts) > 0 {
-		n.apart = set(hosts)
+		n.apart = hostSet(hosts)
 	}
-	n.signal()
+	n.wakeWaiters()
 }
 
 // Block separates two hosts from each other, as a firewall does, and from no other host. It lasts until unblock or Heal is called.
@@ -183,26 +183,26 @@ func (n *Network) Block(a, b string) (unblock func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.blocked[[2]string{a, b}], n.blocked[[2]string{b, a}] = struct{}{}, struct{}{}
-	n.signal()
+	n.wakeWaiters()
 	return func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		delete(n.blocked, [2]string{a, b})
 		delete(n.blocked, [2]string{b, a})
-		n.signal()
+		n.wakeWaiters()
 	}
 }
 
-// Join ends the effects of Cut, Mute and Deafen. Degraded links and blocked pairs stay as they are.
+// Join ends the effects of Cut, BlockOutgoing and BlockIncoming. Degraded links and blocked pairs stay as they are.
 func (n *Network) Join() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.apart, n.ways = nil, oneWay{}
-	n.signal()
+	n.wakeWaiters()
 }
 
-// Worsen degrades a host's link to all other hosts. The zero Link restores it.
-func (n *Network) Worsen(host string, l Link) {
+// DegradeLink degrades a host's link to all other hosts. The zero Link restores it.
+func (n *Network) DegradeLink(host string, l Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if l.Again <= 0 {
@@ -212,7 +212,7 @@ func (n *Network) Worsen(host string, l Link) {
 	if l.Delay == 0 && l.Loss == 0 {
 		delete(n.links, host)
 	}
-	n.signal()
+	n.wakeWaiters()
 }
 
 // Reset breaks every connection to and from a host.
@@ -237,16 +237,16 @@ func (n *Network) Heal() {
 	n.apart, n.ways = nil, oneWay{}
 	clear(n.links)
 	clear(n.blocked)
-	n.signal()
+	n.wakeWaiters()
 }
 
-func (n *Network) signal() {
+func (n *Network) wakeWaiters() {
 	close(n.changed)
 	n.changed = make(chan struct{})
 }
 
-// packets forwards UDP packets to a host. It drops the packets that would cross a cut.
-func (n *Network) packets(conn *net.UDPConn, host string, to *net.UDPAddr) {
+// forwardPackets forwards UDP packets to a host. It drops the packets that would cross a cut.
+func (n *Network) forwardPackets(conn *net.UDPConn, host string, to *net.UDPAddr) {
 	buf := make([]byte, 1<<16)
 	for {
 		size, from, err := conn.ReadFromUDP(buf)
@@ -255,7 +255,7 @@ func (n *Network) packets(conn *net.UDPConn, host string, to *net.UDPAddr) {
 		}
 		n.mu.Lock()
 		sender := n.inside[from.String()]
-		pass := n.passes(sender, host)
+		pass := n.canReach(sender, host)
 		delay := time.Duration(0)
 		if pass && len(n.links) > 0 {
 			for _, h := range []string{sender, host} {
@@ -307,19 +307,19 @@ func (n *Network) accept(l *net.TCPListener, host, to string) {
 		if err != nil {
 			return
 		}
-		n.wg.Go(func() { n.pipe(conn, host, to) })
+		n.wg.Go(func() { n.forwardConn(conn, host, to) })
 	}
 }
 
-// pipe forwards a TCP connection's bytes in both directions, and holds them back while a cut separates its ends.
-func (n *Network) pipe(in *net.TCPConn, host, to string) {
-	w := &wire{n: n, host: host, opener: sync.OnceValue(func() string { return n.owner(in) })}
+// forwardConn forwards a TCP connection's bytes in both directions, and holds them back while a cut separates its ends.
+func (n *Network) forwardConn(in *net.TCPConn, host, to string) {
+	w := &hostConn{n: n, host: host, opener: sync.OnceValue(func() string { return n.dialingHost(in) })}
 	if !n.track(in, w) {
 		return
 	}
 	defer n.drop(in)
 	// The TCP handshake needs both directions to work.
-	if !w.open(true, true) {
+	if !w.awaitUnblocked(true, true) {
 		return
 	}
 	d, err := net.Dial("tcp4", to)
@@ -338,7 +338,7 @@ func (n *Network) pipe(in *net.TCPConn, host, to string) {
 }
 
 // track registers a connection so that Close closes it. It returns false if the network is already closed.
-func (n *Network) track(c net.Conn, w *wire) bool {
+func (n *Network) track(c net.Conn, w *hostConn) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
@@ -356,33 +356,33 @@ func (n *Network) drop(c net.Conn) {
 	c.Close()
 }
 
-// wire is one connection to a host.
-type wire struct {
+// hostConn is one connection to a host.
+type hostConn struct {
 	n    *Network
 	host string
 	// opener returns the host that opened the connection, or "" if it is not known. The caller must not hold n.mu.
 	opener func() string
 }
 
-// owner returns the host that opened a connection. The lookup reads /proc and is slow, so it runs without mu.
-func (n *Network) owner(conn *net.TCPConn) string {
+// dialingHost returns the host that opened a connection. The lookup reads /proc and is slow, so it runs without mu.
+func (n *Network) dialingHost(conn *net.TCPConn) string {
 	n.mu.Lock()
 	pids := maps.Clone(n.pids)
 	n.mu.Unlock()
 	return ownerOf(conn, pids)
 }
 
-// perfect reports whether the network has no cut and no degraded link.
-func (n *Network) perfect() bool {
+// hasNoFaults reports whether the network has no cut and no degraded link.
+func (n *Network) hasNoFaults() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.intact() && len(n.links) == 0
+	return n.hasNoCuts() && len(n.links) == 0
 }
 
-// cost returns the delay for the next chunk of bytes on this connection.
-func (w *wire) cost() time.Duration {
+// nextDelay returns the delay for the next chunk of bytes on this connection.
+func (w *hostConn) nextDelay() time.Duration {
 	n := w.n
-	if n.perfect() {
+	if n.hasNoFaults() {
 		return 0
 	}
 	opener := w.opener()
@@ -400,17 +400,17 @@ func (w *wire) cost() time.Duration {
 	return sum
 }
 
-// open waits until no fault blocks the connection in the requested directions. The first argument requests the
+// awaitUnblocked waits until no fault blocks the connection in the requested directions. The first argument requests the
 // direction from the dialing host to the listening host, and the second the reverse. It returns false if the network is
 // closed.
-func (w *wire) open(there, back bool) bool {
+func (w *hostConn) awaitUnblocked(there, back bool) bool {
 	n := w.n
-	if n.perfect() {
+	if n.hasNoFaults() {
 		return true
 	}
 	for opener := w.opener(); ; {
 		n.mu.Lock()
-		pass := n.intact() || (!there || n.passes(opener, w.host)) && (!back || n.passes(w.host, opener))
+		pass := n.hasNoCuts() || (!there || n.canReach(opener, w.host)) && (!back || n.canReach(w.host, opener))
 		changed := n.changed
 		n.mu.Unlock()
 		if pass {
@@ -426,11 +426,11 @@ func (w *wire) open(there, back bool) bool {
 
 // copy forwards bytes in one direction. If its last argument is true, that is from the connection's opener to the host,
 // and otherwise the reverse.
-func (w *wire) copy(to, from *net.TCPConn, there bool) {
+func (w *hostConn) copy(to, from *net.TCPConn, there bool) {
 	buf := make([]byte, 1<<16)
 	for {
 		size, err := from.Read(buf)
-		if d := w.cost(); d > 0 && !w.n.wait(d) || !w.open(there, !there) {
+		if d := w.nextDelay(); d > 0 && !w.n.wait(d) || !w.awaitUnblocked(there, !there) {
 			return
 		}
 		if size > 0 {

@@ -6,28 +6,28 @@ type oneWay struct {
 	deaf map[string]struct{} // hosts whose incoming traffic is cut
 }
 
-// Mute cuts the outgoing traffic of the given hosts. Their incoming traffic still arrives. It replaces any earlier
+// BlockOutgoing cuts the outgoing traffic of the given hosts. Their incoming traffic still arrives. It replaces any earlier
 // Mute, and calling it without hosts ends the fault. Open connections stay open, and their held data arrives when the
 // fault ends. New connections are not established until then.
 //
 // Real TCP would eventually stall the other direction too, because no acknowledgements arrive. Here that direction
 // keeps working.
-func (n *Network) Mute(hosts ...string) {
+func (n *Network) BlockOutgoing(hosts ...string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.ways.mute = set(hosts)
-	n.signal()
+	n.ways.mute = hostSet(hosts)
+	n.wakeWaiters()
 }
 
-// Deafen is like Mute, but cuts the incoming traffic of the given hosts. Their outgoing traffic still arrives.
-func (n *Network) Deafen(hosts ...string) {
+// BlockIncoming is like BlockOutgoing, but cuts the incoming traffic of the given hosts. Their outgoing traffic still arrives.
+func (n *Network) BlockIncoming(hosts ...string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.ways.deaf = set(hosts)
-	n.signal()
+	n.ways.deaf = hostSet(hosts)
+	n.wakeWaiters()
 }
 
-func set(hosts []string) map[string]struct{} {
+func hostSet(hosts []string) map[string]struct{} {
 	m := make(map[string]struct{}, len(hosts))
 	for _, h := range hosts {
 		m[h] = struct{}{}
@@ -35,16 +35,16 @@ func set(hosts []string) map[string]struct{} {
 	return m
 }
 
-// intact reports whether the network has no cut of any kind. The caller must hold mu.
-func (n *Network) intact() bool {
+// hasNoCuts reports whether the network has no cut of any kind. The caller must hold mu.
+func (n *Network) hasNoCuts() bool {
 	return n.apart == nil && len(n.ways.mute)+len(n.ways.deaf)+len(n.blocked) == 0
 }
 
-// passes reports whether traffic can flow from the first host to the second. An unknown sender matches no host. The
+// canReach reports whether traffic can flow from the first host to the second. An unknown sender matches no host. The
 // caller must hold mu.
-func (n *Network) passes(from, to string) bool {
+func (n *Network) canReach(from, to string) bool {
 	switch {
-	case n.intact():
+	case n.hasNoCuts():
 		return true
 	case n.apart != nil && !n.sameSide(from, to):
 		return false

@@ -42,7 +42,7 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 	}
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt)
 	defer stop()
-	want, err := selection(*only, *skip)
+	want, err := targetFilter(*only, *skip)
 	if err != nil || *d <= 0 || *parallel < 0 {
 		fmt.Fprintln(out, "fuzz: -run and -skip are regular expressions, -time is positive, -parallel not negative:", err)
 		return 2
@@ -101,8 +101,8 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 	return 0
 }
 
-// selection returns a function that reports whether the flags -run and -skip select a target's name.
-func selection(only, skip string) (func(name string) bool, error) {
+// targetFilter returns a function that reports whether the flags -run and -skip select a target's name.
+func targetFilter(only, skip string) (func(name string) bool, error) {
 	yes, err := regexp.Compile(only)
 	if err != nil {
 		return nil, err

@@ -49,7 +49,7 @@ func TestRead(t *testing.T) {
 		{"only the baseline", baseline + "fuzz: elapsed: 3s, execs: 12 (4/sec), new interesting: 0 (total: 12)\nPASS\n", nil, true, 0, 0},
 		{"not there", "testing: warning: no fuzz tests to fuzz\nPASS\n", nil, true, 0, 0},
 	} {
-		r := read(c.output, c.err)
+		r := parseResult(c.output, c.err)
 		if r.failed != c.failed || r.tried != c.tried || r.interesting != c.interesting {
 			t.Errorf("%s: failed is %v, %d tried, %d interesting", c.name, r.failed, r.tried, r.interesting)
 		}

@@ -54,7 +54,7 @@ func (r *runner) fuzz(ctx context.Context, t target) result {
 	}
 	ctx, interrupt := context.WithCancel(ctx)
 	defer interrupt()
-	out := &progress{timer: time.AfterFunc(r.baselineTime, interrupt), fuzzTime: r.fuzzTime}
+	out := &outputWatcher{timer: time.AfterFunc(r.baselineTime, interrupt), fuzzTime: r.fuzzTime}
 	defer out.timer.Stop()
 	cmd := exec.CommandContext(ctx, r.binary, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = t.dir, out, out
@@ -66,7 +66,7 @@ func (r *runner) fuzz(ctx context.Context, t target) result {
 	if errors.Is(err, context.Canceled) { // the binary exited with status 0 after the interrupt
 		err = nil
 	}
-	res := read(out.text.String(), err)
+	res := parseResult(out.text.String(), err)
 	res.took = time.Since(began)
 	return res
 }
@@ -77,15 +77,15 @@ var (
 	counted      = regexp.MustCompile(`execs: (\d+) \(.*?\)(?:, new interesting: (\d+))?`)
 )
 
-// progress collects the output of a test binary, and resets the timer to fuzzTime when the baseline is complete.
-type progress struct {
+// outputWatcher collects the output of a test binary, and resets the timer to fuzzTime when the baseline is complete.
+type outputWatcher struct {
 	timer    *time.Timer
 	fuzzTime time.Duration
 	text     bytes.Buffer
 	fuzzing  bool
 }
 
-func (p *progress) Write(b []byte) (int, error) {
+func (p *outputWatcher) Write(b []byte) (int, error) {
 	p.text.Write(b)
 	if !p.fuzzing && baselineDone.Match(p.text.Bytes()) {
 		p.fuzzing = true
@@ -109,13 +109,13 @@ func (r result) verdict() string {
 	return "clean"
 }
 
-// read derives a target's result from the output and the exit error of its test binary. A target that tried no input
+// parseResult derives a target's result from the output and the exit error of its test binary. A target that tried no input
 // beyond its corpus has failed.
-func read(output string, err error) result {
+func parseResult(output string, err error) result {
 	r := result{output: output}
 	if baseline := baselineDone.FindStringSubmatch(output); baseline != nil {
 		for _, m := range counted.FindAllStringSubmatch(output, -1) {
-			r.tried, r.interesting = number(m[1])-number(baseline[1]), number(m[2])
+			r.tried, r.interesting = parseDigits(m[1])-parseDigits(baseline[1]), parseDigits(m[2])
 		}
 	}
 	if err == nil && r.tried <= 0 {
@@ -128,8 +128,8 @@ func read(output string, err error) result {
 	return r
 }
 
-// number returns the value of a string of digits, or 0 if the string is empty.
-func number(digits string) int64 {
+// parseDigits returns the value of a string of digits, or 0 if the string is empty.
+func parseDigits(digits string) int64 {
 	n, _ := strconv.ParseInt(digits, 10, 64)
 	return n
 }

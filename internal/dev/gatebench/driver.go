@@ -5,9 +5,9 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// driver passes versions and their per-row losses to a gate.Line, as the judge does in a cluster. It simulates a topic
+// gateDriver passes versions and their per-row losses to a gate.Line, as the judge does in a cluster. It simulates a topic
 // with one partition.
-type driver struct {
+type gateDriver struct {
 	*gate.Line
 	rows gate.Answered // buffered rows that the next flush passes to the gate
 	// withdrawals counts how often the baseline replaced the champion. rollbacks counts how often the anchor, the older
@@ -17,13 +17,13 @@ type driver struct {
 	err                    error // first error that the gate returned
 }
 
-func newDriver(spec tidemill.GateSpec, delay tidemill.Delay, logLoss bool) *driver {
-	d := &driver{}
+func newDriver(spec tidemill.GateSpec, delay tidemill.Delay, logLoss bool) *gateDriver {
+	d := &gateDriver{}
 	d.Line, d.err = gate.NewLine(gate.Config{Model: "bench", Partitions: 1, Gate: spec, Delay: delay}, logLoss, nil)
 	return d
 }
 
-func (d *driver) step(e gate.Event) {
+func (d *gateDriver) step(e gate.Event) {
 	outs, err := d.Step(e)
 	if d.err == nil {
 		d.err = err
@@ -43,7 +43,7 @@ func (d *driver) step(e gate.Event) {
 }
 
 // offer submits a version to the gate, with all integrity checks marked as passed. Its cut is 0 unless e has one.
-func (d *driver) offer(e gate.Offer) {
+func (d *gateDriver) offer(e gate.Offer) {
 	fine := gate.FindingOf(nil)
 	e.Mechanics = gate.Mechanics{Integrity: fine, Finite: fine, Loads: fine, ParityRows: 1}
 	if e.Cut == nil {
@@ -52,16 +52,16 @@ func (d *driver) offer(e gate.Offer) {
 	d.step(e)
 }
 
-// add buffers a row's label and its losses. The loss of the anchor, the gate's rollback target, is ignored while there
+// bufferRow buffers a row's label and its losses. The loss of the anchor, the gate's rollback target, is ignored while there
 // is no anchor.
-func (d *driver) add(label, baseline, newest, anchor float64) {
+func (d *gateDriver) bufferRow(label, baseline, newest, anchor float64) {
 	r := &d.rows
 	r.Labels, r.Prior = append(r.Labels, float32(label)), append(r.Prior, float32(baseline))
 	r.Newest, r.Kept = append(r.Newest, float32(newest)), append(r.Kept, float32(anchor))
 }
 
 // flush passes the buffered rows to the gate.
-func (d *driver) flush() {
+func (d *gateDriver) flush() {
 	e, at := d.rows, d.Counted()[0]
 	e.Range, e.By, e.Live = tidemill.Range{First: at, Next: at + int64(len(e.Labels))}, d.Newest().Version, true
 	if d.Anchor().Version == 0 {
@@ -72,10 +72,10 @@ func (d *driver) flush() {
 	*r = gate.Answered{Labels: r.Labels[:0], Prior: r.Prior[:0], Newest: r.Newest[:0], Kept: r.Kept[:0]}
 }
 
-// excess tracks the largest sum of any consecutive run of values in a sequence.
-type excess struct{ sum, most float64 }
+// maxRunSum tracks the largest sum of any consecutive run of values in a sequence.
+type maxRunSum struct{ sum, most float64 }
 
-func (e *excess) add(x float64) {
+func (e *maxRunSum) add(x float64) {
 	e.sum = max(0, e.sum+x)
 	e.most = max(e.most, e.sum)
 }

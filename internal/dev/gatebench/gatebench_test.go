@@ -11,7 +11,7 @@ import (
 )
 
 func TestSteady(t *testing.T) {
-	results, err := Steady(t.Context(), tidemill.GateSpec{}, testrun.Size(500_000, 10_000_000), 7)
+	results, err := RunSteadyStreams(t.Context(), tidemill.GateSpec{}, testrun.Size(500_000, 10_000_000), 7)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,16 +27,16 @@ func TestReplay(t *testing.T) {
 	if _, err := os.Stat(ratings); err != nil {
 		t.Skip("the MovieLens ratings are not in ../shared/data")
 	}
-	testrun.Slow(t, "it replays 88 cases")
-	cases, err := Replay(t.Context(), tidemill.GateSpec{}, ratings, "")
-	if served, ungated, worst := Summary(cases); err != nil || len(cases) != 88 || served > 0.716 || served >= ungated || worst > 250 {
+	testrun.SkipUnlessSlow(t, "it replays 88 cases")
+	cases, err := RunBacktests(t.Context(), tidemill.GateSpec{}, ratings, "")
+	if served, ungated, worst := SummarizeBacktests(cases); err != nil || len(cases) != 88 || served > 0.716 || served >= ungated || worst > 250 {
 		t.Errorf("%d cases: served %.4f, without a gate %.4f, worst stretch %.0f nats: %v", len(cases), served, ungated, worst, err)
 	}
 }
 
 // The gate helps where something goes wrong, and costs little elsewhere. Only outages are taken for stuck labels.
 func TestSituations(t *testing.T) {
-	all, err := Situations(t.Context(), tidemill.GateSpec{}, "")
+	all, err := RunSituations(t.Context(), tidemill.GateSpec{}, "")
 	if err != nil {
 		t.Fatal(err)
 	}

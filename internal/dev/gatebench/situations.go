@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// situations returns the cases of Situations. docs/design/gate.md names the rule that each one needs.
+// situations returns the cases of RunSituations. docs/design/gate.md names the rule that each one needs.
 func situations() ([]situation, error) {
 	power, err := exampleTable("power/elec2.csv.gz")
 	if err != nil {
@@ -21,14 +21,14 @@ func situations() ([]situation, error) {
 		return s
 	}
 	steady := func(name string, rows int, rate float64) *stream {
-		return planted{name: name, rows: rows, seed: 31, rate: rate, signal: 1.5}.stream()
+		return plantedEffects{name: name, rows: rows, seed: 31, rate: rate, signal: 1.5}.stream()
 	}
 	settling := func(name string) *stream { // the meaning of the inputs flips at first, and in the last rows of the backlog
 		s := steady(name, 12_000, 0.5)
 		for _, first := range []int{1000, 3000, 5000} {
-			invert(s, first, first+1000)
+			invertLabels(s, first, first+1000)
 		}
-		return invert(s, 9940, 10_000)
+		return invertLabels(s, 9940, 10_000)
 	}
 	slow, fast := optimizer{true, 0.2}, optimizer{false, 0.3}
 	rows := func(n int64) tidemill.Delay { return tidemill.Delay{Rows: n} }
@@ -36,64 +36,64 @@ func situations() ([]situation, error) {
 
 	return []situation{
 		{stream: prices("live-prices"), opt: fast, every: 500, live: true},
-		{stream: levels("live-levels", 30_000), opt: optimizer{false, 0.1}, every: 500, live: true},
-		{stream: levels("live-gaps", 30_000), opt: optimizer{false, 0.02}, every: 100, live: true, gaps: true},
-		{stream: flips("wrong-labels", 40_000), opt: optimizer{true, 3}, every: 500},
+		{stream: levelShiftStream("live-levels", 30_000), opt: optimizer{false, 0.1}, every: 500, live: true},
+		{stream: levelShiftStream("live-gaps", 30_000), opt: optimizer{false, 0.02}, every: 100, live: true, gaps: true},
+		{stream: rareLabelErrorStream("wrong-labels", 40_000), opt: optimizer{true, 3}, every: 500},
 		{stream: steady("live-damage", 30_000, 0.3), opt: slow, every: 1000, live: true, damaged: []int{15_500}},
 		{stream: steady("nightly-damage", 30_000, 0.3), opt: slow, every: 1000, live: true, batch: 5000, damaged: []int{14_990}},
 
-		{stream: bursts("delay-bursts", 40_000), opt: fast, every: 250, live: true, delay: rows(1000)},
+		{stream: burstyLabelStream("delay-bursts", 40_000), opt: fast, every: 250, live: true, delay: rows(1000)},
 		{stream: prices("delay-prices"), opt: slow, every: 250, live: true, delay: rows(1000)},
-		{stream: invert(steady("delay-bad-hours", 40_000, 0.3), 20_000, 20_400), opt: slow, every: 1000, live: true, delay: rows(4000)},
+		{stream: invertLabels(steady("delay-bad-hours", 40_000, 0.3), 20_000, 20_400), opt: slow, every: 1000, live: true, delay: rows(4000)},
 
-		{stream: invert(steady("backlog-bad-end", 12_000, 0.3), 9850, 9900), opt: slow, backlog: 10_000, ends: true},
-		{stream: invert(steady("backlog-delay", 12_000, 0.3), 9400, 10_000), opt: optimizer{true, 0.1}, every: 125, backlog: 10_000, ends: true, delay: rows(500)},
+		{stream: invertLabels(steady("backlog-bad-end", 12_000, 0.3), 9850, 9900), opt: slow, backlog: 10_000, ends: true},
+		{stream: invertLabels(steady("backlog-delay", 12_000, 0.3), 9400, 10_000), opt: optimizer{true, 0.1}, every: 125, backlog: 10_000, ends: true, delay: rows(500)},
 		{stream: settling("backlog-forever"), opt: slow, backlog: 10_000, ends: true, delay: tidemill.Delay{Forever: true}},
 		{stream: eightClasses("new-classes", classRange{5000, 0, 2}, classRange{5700, 2, 5}, classRange{9000, 0, 5}, classRange{9700, 5, 8}), opt: optimizer{true, 0.5}, backlog: 10_000, ends: true},
 		{stream: eightClasses("late-classes", classRange{27_000, 0, 2}, classRange{29_480, 2, 8}, classRange{30_000, 0, 2}), opt: optimizer{true, 0.2}, backlog: 30_000, ends: true},
-		{stream: amounts("small-table"), opt: optimizer{true, 0.5}, backlog: 60, ends: true},
-		{stream: invert(steady("backfill", 40_000, 0.3), 15_000, 25_000), opt: optimizer{false, 0.01}, every: 1000, live: true, old: backfill},
+		{stream: heavyTailStream("small-table"), opt: optimizer{true, 0.5}, backlog: 60, ends: true},
+		{stream: invertLabels(steady("backfill", 40_000, 0.3), 15_000, 25_000), opt: optimizer{false, 0.01}, every: 1000, live: true, old: backfill},
 
-		{stream: office("weekend", 9), opt: optimizer{true, 0.5}, every: 200, live: true},
-		{stream: quiet(steady("waves", 60_000, 0.02), 4000, 7000), opt: slow, every: 500, live: true},
-		outage(steady("outage", 20_000, 0.3), slow, 10_000, 15_000),
-		outage(steady("outage-rare", 100_000, 0.02), slow, 40_000, 80_000),
-		outage(office("outage-office", 5), optimizer{true, 0.5}, 720+500, 5*720),
+		{stream: roomOccupancyStream("weekend", 9), opt: optimizer{true, 0.5}, every: 200, live: true},
+		{stream: zeroLabelsPeriodically(steady("waves", 60_000, 0.02), 4000, 7000), opt: slow, every: 500, live: true},
+		labelOutage(steady("outage", 20_000, 0.3), slow, 10_000, 15_000),
+		labelOutage(steady("outage-rare", 100_000, 0.02), slow, 40_000, 80_000),
+		labelOutage(roomOccupancyStream("outage-office", 5), optimizer{true, 0.5}, 720+500, 5*720),
 	}, nil
 
 }
 
-// amounts returns a stream of amounts with a heavy tail, about which the inputs say nothing. With about one seed in ten,
+// heavyTailStream returns a stream of amounts with a heavy tail, about which the inputs say nothing. With about one seed in ten,
 // such as this one, a model of the first 60 rows seems to beat the baseline.
-func amounts(name string) *stream {
+func heavyTailStream(name string) *stream {
 	s, rng := newStream(name), rand.New(rand.NewPCG(37, 40))
 	s.regression = true
 	for range 4000 {
 		for k := range 3 {
-			s.number(k, rng.NormFloat64())
+			s.addNumber(k, rng.NormFloat64())
 		}
 		s.endRow(math.Exp(rng.NormFloat64()))
 	}
 	return s
 }
 
-// outage returns a job whose topic has the label 0 in the rows [first, next).
-func outage(s *stream, opt optimizer, first, next int) situation {
+// labelOutage returns a job whose topic has the label 0 in the rows [first, next).
+func labelOutage(s *stream, opt optimizer, first, next int) situation {
 	truth := slices.Clone(s.labels)
 	clear(s.labels[first:next])
 	return situation{stream: s, opt: opt, every: 200, live: true, truth: truth}
 }
 
-// invert inverts the binary labels of the rows [first, next).
-func invert(s *stream, first, next int) *stream {
+// invertLabels inverts the binary labels of the rows [first, next).
+func invertLabels(s *stream, first, next int) *stream {
 	for i := first; i < next; i++ {
 		s.labels[i] = 1 - s.labels[i]
 	}
 	return s
 }
 
-// quiet sets the labels to 0 in each period, from the given row of the period on.
-func quiet(s *stream, from, period int) *stream {
+// zeroLabelsPeriodically sets the labels to 0 in each period, from the given row of the period on.
+func zeroLabelsPeriodically(s *stream, from, period int) *stream {
 	for i := range s.labels {
 		if i%period >= from {
 			s.labels[i] = 0
@@ -102,32 +102,32 @@ func quiet(s *stream, from, period int) *stream {
 	return s
 }
 
-// flips returns a stream whose inputs decide the label, except that one label in 2,000 is wrong.
-func flips(name string, rows int) *stream {
+// rareLabelErrorStream returns a stream whose inputs decide the label, except that one label in 2,000 is wrong.
+func rareLabelErrorStream(name string, rows int) *stream {
 	s, rng := newStream(name), rand.New(rand.NewPCG(36, 1))
 	for range rows {
 		kind := rng.IntN(4)
-		s.number(0, 4*float64(2*(kind%2)-1))
-		s.category(1, strconv.Itoa(kind))
+		s.addNumber(0, 4*float64(2*(kind%2)-1))
+		s.addCategory(1, strconv.Itoa(kind))
 		s.endRow(indicator(kind%2 == 1 != (rng.IntN(2000) == 0)))
 	}
 	return s
 }
 
-// bursts returns a stream whose labels come in runs, and whose inputs say nothing. A model that repeats the last labels
+// burstyLabelStream returns a stream whose labels come in runs, and whose inputs say nothing. A model that repeats the last labels
 // looks good on the next row, and is useless a little later.
-func bursts(name string, rows int) *stream {
+func burstyLabelStream(name string, rows int) *stream {
 	s, rng, on := newStream(name), rand.New(rand.NewPCG(32, 1)), false
 	for range rows {
 		on = on != (rng.IntN(100) == 0)
-		s.category(0, strconv.Itoa(rng.IntN(5)))
+		s.addCategory(0, strconv.Itoa(rng.IntN(5)))
 		s.endRow(indicator(on != (rng.IntN(20) == 0)))
 	}
 	return s
 }
 
-// levels returns a time series whose level wanders and sometimes jumps, so that neighbouring rows fail together.
-func levels(name string, rows int) *stream {
+// levelShiftStream returns a time series whose level wanders and sometimes jumps, so that neighbouring rows fail together.
+func levelShiftStream(name string, rows int) *stream {
 	s, rng, level := newStream(name), rand.New(rand.NewPCG(33, 1)), 0.0
 	s.regression = true
 	for range rows {
@@ -136,7 +136,7 @@ func levels(name string, rows int) *stream {
 			level = 2 * rng.NormFloat64()
 		}
 		x := rng.NormFloat64()
-		s.number(0, x)
+		s.addNumber(0, x)
 		s.endRow(level + 0.3*x + 0.1*rng.NormFloat64())
 	}
 	return s
@@ -158,23 +158,23 @@ func eightClasses(name string, ranges ...classRange) *stream {
 			if rng.IntN(3) == 0 {
 				word = strconv.Itoa(10*class + rng.IntN(10))
 			}
-			s.category(0, word)
+			s.addCategory(0, word)
 		}
 		s.endRow(float64(class))
 	}
 	return s
 }
 
-// office returns whether a room is in use, every two minutes from a Monday on. It is empty at night and at weekends,
+// roomOccupancyStream returns whether a room is in use, every two minutes from a Monday on. It is empty at night and at weekends,
 // and the sun makes Sunday as bright as a working day.
-func office(name string, days int) *stream {
+func roomOccupancyStream(name string, days int) *stream {
 	s, rng := newStream(name), rand.New(rand.NewPCG(35, 1))
 	for minute := 0; minute < days*1440; minute += 2 {
 		day, hour := minute/1440%7, float64(minute%1440)/60
 		busy := indicator(day < 5 && 8 <= hour && hour < 18 && (minute%60 < 50 && rng.IntN(10) > 0))
 		sun := max(0, math.Sin((hour-6)*math.Pi/12)) * (1 + 5*indicator(day == 6))
-		s.number(0, sun+4*busy+0.2*rng.NormFloat64()-2)
-		s.number(1, busy+0.7*rng.NormFloat64())
+		s.addNumber(0, sun+4*busy+0.2*rng.NormFloat64()-2)
+		s.addNumber(1, busy+0.7*rng.NormFloat64())
 		s.endRow(busy)
 	}
 	return s

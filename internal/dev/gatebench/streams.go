@@ -23,47 +23,47 @@ type stream struct {
 	name             string
 	regression, fast bool
 	classes          int // number of classes if there are more than two, and otherwise 0
-	inputs           []input
+	inputs           []sparseInput
 	ends             []int // for each row, the index at which its entries in the inputs slice end
 	labels           []float64
-	ids              map[key]int32
+	ids              map[inputKey]int32
 }
 
-// key names an input: a column's numeric value if value is empty, and otherwise one of its categories.
-type key struct {
+// inputKey names an input: a column's numeric value if value is empty, and otherwise one of its categories.
+type inputKey struct {
 	column int
 	value  string
 }
 
-type input struct {
+type sparseInput struct {
 	id    int32
 	value float32
 }
 
-func newStream(name string) *stream { return &stream{name: name, ids: map[key]int32{}} }
+func newStream(name string) *stream { return &stream{name: name, ids: map[inputKey]int32{}} }
 
-func (s *stream) row(i int) []input {
+func (s *stream) row(i int) []sparseInput {
 	if i == 0 {
 		return s.inputs[:s.ends[0]]
 	}
 	return s.inputs[s.ends[i-1]:s.ends[i]]
 }
 
-func (s *stream) add(k key, x float64) {
+func (s *stream) add(k inputKey, x float64) {
 	id, known := s.ids[k]
 	if !known {
 		id = int32(len(s.ids))
 		s.ids[k] = id
 	}
-	s.inputs = append(s.inputs, input{id, float32(x)})
+	s.inputs = append(s.inputs, sparseInput{id, float32(x)})
 }
 
-func (s *stream) number(column int, x float64)      { s.add(key{column, ""}, x) }
-func (s *stream) category(column int, value string) { s.add(key{column, "=" + value}, 1) }
+func (s *stream) addNumber(column int, x float64)      { s.add(inputKey{column, ""}, x) }
+func (s *stream) addCategory(column int, value string) { s.add(inputKey{column, "=" + value}, 1) }
 
 // endRow adds the intercept and the label.
 func (s *stream) endRow(label float64) {
-	s.number(-1, 1)
+	s.addNumber(-1, 1)
 	s.ends, s.labels = append(s.ends, len(s.inputs)), append(s.labels, label)
 }
 
@@ -88,13 +88,13 @@ func replayStreams(ratings string) ([]*stream, error) {
 	attack := func(r []string) bool { return r[attackColumn] != "normal" }
 	streams := []*stream{
 		elec2(power), fast,
-		encode("kdd-bursts", inBursts(traffic), attack, attackColumn, attackColumn+1), encode("kdd", traffic, attack, attackColumn, attackColumn+1),
-		planted{name: "clicks", rows: 100_000, seed: 21, rate: 0.01, signal: 1}.stream(),
-		planted{name: "steady", rows: 60_000, seed: 23, rate: 0.3, signal: 1}.stream(),
-		planted{name: "nothing", rows: 60_000, seed: 24, rate: 0.3}.stream(),
-		planted{name: "turn", rows: 60_000, seed: 26, rate: 0.3, signal: 1.5, turn: 15_000}.stream(),
-		planted{name: "cycle", rows: 60_000, seed: 27, rate: 0.3, signal: 1.5, turn: 3000}.stream(),
-		revenue(100_000, 28),
+		encodeStream("kdd-bursts", inBursts(traffic), attack, attackColumn, attackColumn+1), encodeStream("kdd", traffic, attack, attackColumn, attackColumn+1),
+		plantedEffects{name: "clicks", rows: 100_000, seed: 21, rate: 0.01, signal: 1}.stream(),
+		plantedEffects{name: "steady", rows: 60_000, seed: 23, rate: 0.3, signal: 1}.stream(),
+		plantedEffects{name: "nothing", rows: 60_000, seed: 24, rate: 0.3}.stream(),
+		plantedEffects{name: "turn", rows: 60_000, seed: 26, rate: 0.3, signal: 1.5, turn: 15_000}.stream(),
+		plantedEffects{name: "cycle", rows: 60_000, seed: 27, rate: 0.3, signal: 1.5, turn: 3000}.stream(),
+		revenueStream(100_000, 28),
 	}
 	if ratings == "" {
 		return streams, nil
@@ -111,7 +111,7 @@ func replayStreams(ratings string) ([]*stream, error) {
 	if len(rows) < 1000 || len(rows[0]) < 4 {
 		return nil, tidemill.Invalid("%s is not the table of ratings", "examples/ratings/README.md says how to make it", ratings)
 	}
-	return append(streams, encode("movies", rows, func(r []string) bool { return parse(r[3]) >= 4 }, 0, 3)), nil
+	return append(streams, encodeStream("movies", rows, func(r []string) bool { return parseCell(r[3]) >= 4 }, 0, 3)), nil
 }
 
 func exampleTable(name string) ([][]string, error) {
@@ -136,8 +136,8 @@ func readTable(name string, in io.Reader) ([][]string, error) {
 	return rows[min(1, len(rows)):], nil
 }
 
-// parse returns the number in a cell, or 0.
-func parse(cell string) float64 {
+// parseCell returns the number in a cell, or 0.
+func parseCell(cell string) float64 {
 	x, _ := strconv.ParseFloat(cell, 64)
 	return x
 }
@@ -146,12 +146,12 @@ func parse(cell string) float64 {
 func elec2(rows [][]string) *stream {
 	s := newStream("elec2")
 	for _, r := range rows {
-		s.category(0, fmt.Sprint(math.Round(parse(r[0])*47)))
-		s.category(1, fmt.Sprint(max(0, min(19, 1+math.Floor(18*math.Log(parse(r[1])/0.01+1e-9)/math.Log(30))))))
+		s.addCategory(0, fmt.Sprint(math.Round(parseCell(r[0])*47)))
+		s.addCategory(1, fmt.Sprint(max(0, min(19, 1+math.Floor(18*math.Log(parseCell(r[1])/0.01+1e-9)/math.Log(30))))))
 		for c := 1; c < 6; c++ {
-			s.number(c, parse(r[c]))
+			s.addNumber(c, parseCell(r[c]))
 		}
-		s.endRow(parse(r[6]))
+		s.endRow(parseCell(r[6]))
 	}
 	return s
 }
@@ -180,13 +180,13 @@ func inBursts(rows [][]string) (out [][]string) {
 	return out
 }
 
-// encode builds a stream whose inputs are all columns except those in skip.
-func encode(name string, rows [][]string, positive func([]string) bool, skip ...int) *stream {
+// encodeStream builds a stream whose inputs are all columns except those in skip.
+func encodeStream(name string, rows [][]string, positive func([]string) bool, skip ...int) *stream {
 	s := newStream(name)
 	var encoders []func(row []string)
 	for c := range rows[0] {
 		if !slices.Contains(skip, c) {
-			encoders = append(encoders, s.encoder(c, rows[:1000]))
+			encoders = append(encoders, s.columnEncoder(c, rows[:1000]))
 		}
 	}
 	for _, r := range rows {
@@ -198,9 +198,9 @@ func encode(name string, rows [][]string, positive func([]string) bool, skip ...
 	return s
 }
 
-// encoder returns a function that adds the inputs of one column. A number yields its standardized logarithm and one
+// columnEncoder returns a function that adds the inputs of one column. A number yields its standardized logarithm and one
 // category, which is its value or one of 16 quantile buckets of the sample. A text yields one category per word.
-func (s *stream) encoder(column int, sample [][]string) func(row []string) {
+func (s *stream) columnEncoder(column int, sample [][]string) func(row []string) {
 	squash := func(x float64) float64 { return math.Copysign(math.Log1p(math.Abs(x)), x) }
 	var values, edges []float64
 	distinct, mean, variance := map[string]bool{}, 0.0, 0.0
@@ -209,7 +209,7 @@ func (s *stream) encoder(column int, sample [][]string) func(row []string) {
 		if err != nil {
 			return func(row []string) {
 				for word := range strings.FieldsSeq(row[column]) {
-					s.category(column, word)
+					s.addCategory(column, word)
 				}
 			}
 		}
@@ -223,18 +223,18 @@ func (s *stream) encoder(column int, sample [][]string) func(row []string) {
 		edges = append(edges, values[q*len(values)/16])
 	}
 	return func(row []string) {
-		x := squash(parse(row[column]))
-		s.number(column, max(-5, min(5, (x-mean)/(math.Sqrt(variance)+1e-3))))
+		x := squash(parseCell(row[column]))
+		s.addNumber(column, max(-5, min(5, (x-mean)/(math.Sqrt(variance)+1e-3))))
 		if len(distinct) <= 50 {
-			s.category(column, row[column])
+			s.addCategory(column, row[column])
 		} else {
-			s.category(column, strconv.Itoa(sort.SearchFloat64s(edges, x)))
+			s.addCategory(column, strconv.Itoa(sort.SearchFloat64s(edges, x)))
 		}
 	}
 }
 
-// planted describes a binary stream with known effects of eight numbers, a shop and a user.
-type planted struct {
+// plantedEffects describes a binary stream with known effects of eight numbers, a shop and a user.
+type plantedEffects struct {
 	name         string
 	rows         int
 	seed         uint64
@@ -242,7 +242,7 @@ type planted struct {
 	turn         int     // number of rows after which half of the numeric effects change their sign; 0 means never
 }
 
-func (p planted) stream() *stream {
+func (p plantedEffects) stream() *stream {
 	s, rng := newStream(p.name), rand.New(rand.NewPCG(p.seed, 1))
 	effects := make([]float64, 500)
 	for i := range effects {
@@ -256,7 +256,7 @@ func (p planted) stream() *stream {
 		score := 0.0
 		for c := range 8 {
 			x := rng.NormFloat64()
-			s.number(c, x)
+			s.addNumber(c, x)
 			if c%2 == 0 && p.turn > 0 && i/p.turn%2 == 1 {
 				x = -x
 			}
@@ -264,27 +264,27 @@ func (p planted) stream() *stream {
 		}
 		shop, u := rng.IntN(20), rng.Float64()
 		user := int(400 * u * u)
-		s.category(8, strconv.Itoa(shop))
-		s.category(9, strconv.Itoa(user))
+		s.addCategory(8, strconv.Itoa(shop))
+		s.addCategory(9, strconv.Itoa(user))
 		score += 0.4*effects[shop] + 0.5*effects[20+user]
 		s.endRow(indicator(rng.Float64() < 1/(1+math.Exp(-base-p.signal*score))))
 	}
 	return s
 }
 
-// revenue returns a regression stream whose labels are mostly zero, and otherwise log-normal amounts.
-func revenue(rows int, seed uint64) *stream {
+// revenueStream returns a regression stream whose labels are mostly zero, and otherwise log-normal amounts.
+func revenueStream(rows int, seed uint64) *stream {
 	s, rng := newStream("revenue"), rand.New(rand.NewPCG(seed, 2))
 	s.regression = true
 	for range rows {
 		score := 0.0
 		for c := range 6 {
 			x := rng.NormFloat64()
-			s.number(c, x)
+			s.addNumber(c, x)
 			score += 0.4 * x
 		}
 		shop := rng.IntN(20)
-		s.category(8, strconv.Itoa(shop))
+		s.addCategory(8, strconv.Itoa(shop))
 		score += 0.1 * float64(shop-10)
 		amount := 0.0
 		if rng.Float64() < 1/(1+math.Exp(2.5-score)) {

@@ -69,7 +69,7 @@ func (t *training) makeVersion() int64 {
 // learn trains on one row.
 func (t *training) learn(row int) {
 	p, y := t.predict(t.weights, row), t.labels[row]
-	t.progressive += t.lossOf(p, y)
+	t.progressive += t.predictionLoss(p, y)
 	if t.classes == 0 {
 		t.update(row, 0, max(-5, min(5, (y-p)/t.scale)))
 		return
@@ -120,7 +120,7 @@ func (t *training) predict(weights []float32, row int) float64 {
 	return 1 / (1 + math.Exp(-max(-12, min(12, t.dot(weights, row)))))
 }
 
-func (t *training) lossOf(p, y float64) float64 {
+func (t *training) predictionLoss(p, y float64) float64 {
 	switch {
 	case t.regression:
 		return (p - y) * (p - y) / 2
@@ -130,37 +130,37 @@ func (t *training) lossOf(p, y float64) float64 {
 	return -math.Log1p(-p)
 }
 
-// loss returns the loss of a version on a row. Version 0 is the baseline.
-func (t *training) loss(version int64, row int) float64 {
+// versionLoss returns the loss of a version on a row. Version 0 is the baseline.
+func (t *training) versionLoss(version int64, row int) float64 {
 	if version == 0 {
-		return t.lossOf(t.baseline[row], t.labels[row])
+		return t.predictionLoss(t.baseline[row], t.labels[row])
 	}
-	return t.lossOf(t.predict(t.versions[version-1], row), t.labels[row])
+	return t.predictionLoss(t.predict(t.versions[version-1], row), t.labels[row])
 }
 
-// score buffers a row for the gate. newest is the loss of the newest version, with its live updates. The caller passes
+// bufferRow buffers a row for the gate. newest is the loss of the newest version, with its live updates. The caller passes
 // the row on before it scores another.
-func (t *training) score(d *driver, row int, newest float64) {
-	d.add(t.labels[row], t.loss(0, row), newest, t.loss(d.Anchor().Version, row))
+func (t *training) bufferRow(d *gateDriver, row int, newest float64) {
+	d.bufferRow(t.labels[row], t.versionLoss(0, row), newest, t.versionLoss(d.Anchor().Version, row))
 	if before := d.BeforeRun(); before != 0 {
-		d.rows.Before = []float32{float32(t.loss(before, row))}
+		d.rows.Before = []float32{float32(t.versionLoss(before, row))}
 	}
 }
 
-// compare fills in the losses of a version and of the gate's newest one, as the judge computes them. It uses up to 5,000
+// compareWithNewest fills in the losses of a version and of the gate's newest one, as the judge computes them. It uses up to 5,000
 // rows from the end of the range [first, next).
-func (t *training) compare(d *driver, e *gate.Offer, first, next int) {
+func (t *training) compareWithNewest(d *gateDriver, e *gate.Offer, first, next int) {
 	from := next
 	for events := 0; from > first && next-from < 5000 && (next-from < 500 || events < 20); {
 		from--
-		if t.regression && t.labels[from] != 0 || !t.regression && t.loss(0, from) > math.Ln2 {
+		if t.regression && t.labels[from] != 0 || !t.regression && t.versionLoss(0, from) > math.Ln2 {
 			events++
 		}
 	}
 	n := float64(next - from)
 	for row := from; row < next; row++ {
-		own, before := t.loss(e.Version, row), t.loss(d.Newest().Version, row)
+		own, before := t.versionLoss(e.Version, row), t.versionLoss(d.Newest().Version, row)
 		e.Worse = append(e.Worse, d.Unit(1)*(own-before))
-		e.Loss, e.Before, e.Baseline = e.Loss+own/n, e.Before+before/n, e.Baseline+t.loss(0, row)/n
+		e.Loss, e.Before, e.Baseline = e.Loss+own/n, e.Before+before/n, e.Baseline+t.versionLoss(0, row)/n
 	}
 }

@@ -11,28 +11,28 @@ import (
 // workers read by offset. An append is acknowledged once it is durable. An append with a known key adds no rows.
 type broker struct {
 	w    *World
-	keys map[string]appended
+	keys map[string]appendRecord
 	lied bool
 	// durable holds, for each partition, the offset below which rows survive a crash. Later rows were acknowledged
 	// while fsync falsely reported success.
 	durable []int64
 }
 
-type appended struct {
+type appendRecord struct {
 	partition int
 	rng       tidemill.Range
 }
 
 func newBroker(w *World) *broker {
-	b := &broker{w: w, keys: map[string]appended{}}
+	b := &broker{w: w, keys: map[string]appendRecord{}}
 	for p := range w.log {
 		b.durable = append(b.durable, int64(len(w.log[p])))
 	}
 	return b
 }
 
-// crashed simulates a power cut. It discards the rows that were acknowledged while fsync falsely reported success.
-func (b *broker) crashed() {
+// simulatePowerCut simulates a power cut. It discards the rows that were acknowledged while fsync falsely reported success.
+func (b *broker) simulatePowerCut() {
 	for p, end := range b.durable {
 		if int64(len(b.w.log[p])) > end {
 			b.lied = true
@@ -55,7 +55,7 @@ func (b *broker) append(p int, key string, rows []uint64, lying bool) tidemill.R
 	first := int64(len(b.w.log[p]))
 	b.w.log[p] = append(b.w.log[p], rows...)
 	r := tidemill.Range{First: first, Next: int64(len(b.w.log[p]))}
-	b.keys[key] = appended{p, r}
+	b.keys[key] = appendRecord{p, r}
 	if !lying && b.durable[p] == first {
 		b.durable[p] = r.Next
 	}
@@ -98,7 +98,7 @@ func (b *broker) read(n *node, p int, r tidemill.Range, active func() bool, done
 				first -= b.w.rng.Int64N(min(from, 3) + 1) // redeliver up to three earlier rows
 				next = from + 1 + b.w.rng.Int64N(r.Next-from)
 			}
-			answer(piece{first, slices.Clone(b.w.log[p][first:next])}, nil)
+			answer(deliveredRows{first, slices.Clone(b.w.log[p][first:next])}, nil)
 		}, func(v any, err error) {
 			if !active() {
 				return
@@ -108,14 +108,14 @@ func (b *broker) read(n *node, p int, r tidemill.Range, active func() bool, done
 					done(nil, err)
 					return
 				}
-				b.w.on(n, n.incarnation, 20*ms, func() {
+				b.w.runOnNode(n, n.incarnation, 20*ms, func() {
 					if active() {
 						fetchNext()
 					}
 				})
 				return
 			}
-			if x := v.(piece); x.first+int64(len(x.rows)) > pos {
+			if x := v.(deliveredRows); x.first+int64(len(x.rows)) > pos {
 				have = append(have, x.rows[pos-x.first:]...)
 				pos = x.first + int64(len(x.rows))
 			}
@@ -129,8 +129,8 @@ func (b *broker) read(n *node, p int, r tidemill.Range, active func() bool, done
 	fetchNext()
 }
 
-// piece is a run of consecutive rows that the broker delivers at once.
-type piece struct {
+// deliveredRows is a run of consecutive rows that the broker delivers at once.
+type deliveredRows struct {
 	first int64
 	rows  []uint64
 }

@@ -17,19 +17,19 @@ import (
 	pscore "github.com/tidemill/tidemill/ps/core"
 )
 
-// checks holds the state of the invariant checks. The checks use only the data that is stored, applied, acknowledged
+// invariants holds the state of the invariant checks. The checks use only the data that is stored, applied, acknowledged
 // and served. They never trust the internal state of the code under test.
-type checks struct {
+type invariants struct {
 	owners           map[string]string // the member that owns a shard or partition in an epoch, keyed by both
 	names            map[string]bool   // names of all objects ever created in the store
 	manifests        int
-	fence            uint64            // highest job generation that a fence record or an assignment has started
-	healedGeneration uint64            // generation in which the faults ended
-	term             uint64            // leadership term of the last writer of the assignment
-	floors           map[floorOf]int64 // offset below which every parameter server has acknowledged all rows
-	last             *entry            // newest committed snapshot
-	cut              tidemill.Cut      // offsets up to which the newest snapshot has trained
-	refs             map[int64][]shard // reference state of each snapshot, from a serial computation of its schedule
+	fence            uint64             // highest job generation that a fence record or an assignment has started
+	healedGeneration uint64             // generation in which the faults ended
+	term             uint64             // leadership term of the last writer of the assignment
+	floors           map[floorKey]int64 // offset below which every parameter server has acknowledged all rows
+	last             *committedSnapshot // newest committed snapshot
+	cut              tidemill.Cut       // offsets up to which the newest snapshot has trained
+	refs             map[int64][]shard  // reference state of each snapshot, from a serial computation of its schedule
 	rounds           map[int64]int64
 	newest           []*snapshot.Manifest          // the newest snapshots that collectors must retain, oldest first
 	kept             map[string]*snapshot.Manifest // snapshot of each acknowledged savepoint, by savepoint name
@@ -41,7 +41,7 @@ type checks struct {
 	// view is the state of a simulated replica that applies deltas (the rows changed since a snapshot or an earlier
 	// delta). appliedDeltas counts the deltas applied to it. The field missed counts deltas that could not be created,
 	// and the field equal counts comparisons with a snapshot at the same offsets.
-	view                         view
+	view                         replicaState
 	appliedDeltas, missed, equal int
 
 	champions      map[int64]string // writer of each champion record, by record number
@@ -50,16 +50,16 @@ type checks struct {
 	why            map[string]bool  // set of reasons given in champion records
 }
 
-func newChecks(w *World) checks {
-	return checks{
-		owners: map[string]string{}, names: map[string]bool{}, floors: map[floorOf]int64{}, refs: map[int64][]shard{0: emptyShards(w.cfg.Shards)}, rounds: map[int64]int64{},
+func newChecks(w *World) invariants {
+	return invariants{
+		owners: map[string]string{}, names: map[string]bool{}, floors: map[floorKey]int64{}, refs: map[int64][]shard{0: emptyShards(w.cfg.Shards)}, rounds: map[int64]int64{},
 		champions: map[int64]string{}, published: map[int64]bool{}, why: map[string]bool{}, kept: map[string]*snapshot.Manifest{},
 		mergeChecks: newMergeChecks(),
 	}
 }
 
-// assigned checks an assignment record that is about to be written.
-func (c *checks) assigned(w *World, a tidemill.Assignment) {
+// checkAssignment checks an assignment record that is about to be written.
+func (c *invariants) checkAssignment(w *World, a tidemill.Assignment) {
 	check := func(what string, i int, o tidemill.Owner) {
 		if o.Member == "" {
 			return
@@ -80,7 +80,7 @@ func (c *checks) assigned(w *World, a tidemill.Assignment) {
 	if a.Generation < w.records.asg.Generation {
 		_ = w.fail("generation goes back from %d to %d", w.records.asg.Generation, a.Generation)
 	}
-	if w.closing && !w.lied() && a.Generation > c.healedGeneration+maxRewinds {
+	if w.closing && !w.lostDurableData() && a.Generation > c.healedGeneration+maxRewinds {
 		_ = w.fail("the job keeps rewinding to its last cut: it is in generation %d, and was in %d when the faults ended", a.Generation, c.healedGeneration)
 	}
 }
@@ -90,17 +90,17 @@ func (c *checks) assigned(w *World, a tidemill.Assignment) {
 // step limit.
 const maxRewinds = 20
 
-// wrote checks that a leader does not overwrite an assignment written by its successor.
-func (c *checks) wrote(w *World, by string, term uint64) {
+// checkAssignmentWriter checks that a leader does not overwrite an assignment written by its successor.
+func (c *invariants) checkAssignmentWriter(w *World, by string, term uint64) {
 	if term < c.term {
 		_ = w.fail("%s, the leader of term %d, overwrites an assignment from term %d", by, term, c.term)
 	}
 	c.term = term
 }
 
-// stored checks the objects that a member has just created or deleted in the store.
-func (c *checks) stored(w *World, by string) {
-	created, deleted := w.disk.take()
+// checkStoreChanges checks the objects that a member has just created or deleted in the store.
+func (c *invariants) checkStoreChanges(w *World, by string) {
+	created, deleted := w.disk.takeChangedNames()
 	ctx, b := context.Background(), w.disk.bucket
 	for _, name := range created {
 		if c.names[name] && isRecord(name) && !w.disk.lied {
@@ -112,17 +112,17 @@ func (c *checks) stored(w *World, by string) {
 		switch {
 		case !isRecord(name):
 		case parts[0] == "jobs" && len(parts) == 5 && parts[2] == "snapshot":
-			chain, _ := snapshot.Snapshots(b, jobName)
+			chain, _ := snapshot.ManifestChain(b, jobName)
 			n, _ := strconv.ParseInt(parts[3], 10, 64)
 			m, err := snapshot.ReadManifest(ctx, chain, n)
 			if err != nil {
 				_ = w.fail("record %s: %v", name, err)
 				return
 			}
-			c.committed(w, m, by)
+			c.checkSnapshotRecord(w, m, by)
 		case parts[0] == "models" && parts[2] == "version":
 			n, _ := strconv.ParseInt(parts[3], 10, 64)
-			c.version(w, n)
+			c.checkVersion(w, n)
 		case parts[0] == "models" && parts[2] == "decision":
 			n, _ := strconv.ParseInt(parts[3], 10, 64)
 			d, err := registry.ReadDecision(ctx, b, modelName, n)
@@ -132,16 +132,16 @@ func (c *checks) stored(w *World, by string) {
 			w.tracef("version %d: %s", n, d.Decision)
 		case parts[0] == "models" && parts[2] == "champion":
 			n, _ := strconv.ParseInt(strings.TrimSuffix(parts[3], ".json"), 10, 64)
-			c.champion(w, n, by)
+			c.checkChampion(w, n, by)
 		}
 	}
 	for _, name := range deleted {
-		c.deleted(w, name)
+		c.checkDeletedBlobs(w, name)
 	}
 }
 
-// committed checks a new record of the snapshot chain.
-func (c *checks) committed(w *World, m *snapshot.Manifest, by string) {
+// checkSnapshotRecord checks a new record of the snapshot chain.
+func (c *invariants) checkSnapshotRecord(w *World, m *snapshot.Manifest, by string) {
 	if m.Fence != nil {
 		w.tracef("%s fences the snapshots: %d", by, m.Number)
 		c.fence = max(c.fence, m.Fence.Generation)
@@ -153,11 +153,11 @@ func (c *checks) committed(w *World, m *snapshot.Manifest, by string) {
 	c.manifests++
 	w.tracef("snapshot %d at %v round %d", m.Number, m.Cut, m.Round)
 	for p := range c.cut {
-		if p < len(m.Cut) && m.Cut[p] < c.cut[p] && !w.lied() {
+		if p < len(m.Cut) && m.Cut[p] < c.cut[p] && !w.lostDurableData() {
 			_ = w.fail("cut of partition %d goes back from %d to %d", p, c.cut[p], m.Cut[p])
 		}
 	}
-	shards, err := readParts(context.Background(), w.disk.bucket, m.Parts, w.cfg.Shards, everything)
+	shards, err := readParts(context.Background(), w.disk.bucket, m.Parts, w.cfg.Shards, allShards)
 	// A commit does not verify the blobs that a snapshot reuses from its predecessor. The damage is found when a
 	// version is made, and the next snapshot is then written in full.
 	torn := w.disk.lied && errors.Is(err, tidemill.ErrCorrupt)
@@ -165,43 +165,43 @@ func (c *checks) committed(w *World, m *snapshot.Manifest, by string) {
 		_ = w.fail("snapshot %d is committed, but one of its blobs is missing: %v", m.Number, err)
 		return
 	}
-	c.retain(w, m)
-	merged := c.ordered(w, m)
+	c.retainSnapshot(w, m)
+	merged := c.checkRowOrder(w, m)
 	if w.err != nil {
 		return
 	}
 	if torn {
 		w.tracef("snapshot %d builds on what the store has lost: %v", m.Number, err)
 		if w.cfg.Staleness == 0 && !w.broker.lied {
-			c.serial(w, m, merged, nil)
+			c.recomputeRounds(w, m, merged, nil)
 		}
-		c.last, c.cut = &entry{m, nil}, m.Cut
+		c.last, c.cut = &committedSnapshot{m, nil}, m.Cut
 		return
 	}
 	if w.broker.lied {
-		c.last, c.cut = &entry{m, shards}, m.Cut
+		c.last, c.cut = &committedSnapshot{m, shards}, m.Cut
 		return // the stream has lost rows, so the counts cannot be checked
 	}
-	c.ledger(w, m, shards)
-	c.same(w, m, shards)
+	c.checkExactlyOnce(w, m, shards)
+	c.checkReplicaState(w, m, shards)
 	if w.cfg.Staleness == 0 {
-		c.serial(w, m, merged, shards)
+		c.recomputeRounds(w, m, merged, shards)
 	}
-	c.last, c.cut = &entry{m, shards}, m.Cut
+	c.last, c.cut = &committedSnapshot{m, shards}, m.Cut
 }
 
-// ledger checks that a snapshot's counts include every row below its offsets exactly once.
-func (c *checks) ledger(w *World, m *snapshot.Manifest, shards []shard) {
-	if m.Examples != w.examples(m.Cut) {
+// checkExactlyOnce checks that a snapshot's counts include every row below its offsets exactly once.
+func (c *invariants) checkExactlyOnce(w *World, m *snapshot.Manifest, shards []shard) {
+	if m.Examples != w.examplesBelow(m.Cut) {
 		_ = w.fail("snapshot %d at %v has %d examples", m.Number, m.Cut, m.Examples)
 	}
 	want := map[uint64]int64{}
 	for p := range m.Cut {
-		if m.Cut[p] > int64(len(w.rows(p))) {
+		if m.Cut[p] > int64(len(w.partitionLog(p))) {
 			_ = w.fail("snapshot %d cuts partition %d at %d, after its end", m.Number, p, m.Cut[p])
 			return
 		}
-		for _, id := range w.rows(p)[w.first(p):m.Cut[p]] {
+		for _, id := range w.partitionLog(p)[w.startOffset(p):m.Cut[p]] {
 			want[id]++
 		}
 	}
@@ -227,10 +227,10 @@ func (c *checks) ledger(w *World, m *snapshot.Manifest, shards []shard) {
 	_ = w.fail("ledger of snapshot %d at %v counts ids that were never seen", m.Number, m.Cut)
 }
 
-// serial recomputes the training rounds that a manifest lists, one after the other, starting from the parent snapshot's
+// recomputeRounds recomputes the training rounds that a manifest lists, one after the other, starting from the parent snapshot's
 // state. It compares the results with the values in shards, if any are given. For a job that merges its partitions into
 // one log, the argument merged holds the rows of that log.
-func (c *checks) serial(w *World, m *snapshot.Manifest, merged mergedRows, shards []shard) {
+func (c *invariants) recomputeRounds(w *World, m *snapshot.Manifest, merged mergedRows, shards []shard) {
 	parent, ok := c.refs[m.Parent]
 	if !ok {
 		_ = w.fail("snapshot %d has the parent %d, which is not a snapshot", m.Number, m.Parent)
@@ -241,18 +241,18 @@ func (c *checks) serial(w *World, m *snapshot.Manifest, merged mergedRows, shard
 		ref[i] = parent[i].clone()
 	}
 	of := func(id uint64) shard { return ref[tidemill.ShardOf(id, len(ref))] }
-	round, parts := c.rounds[m.Parent], order.PartsOf(assignmentAt(m))
+	round, parts := c.rounds[m.Parent], order.NewPartMap(assignmentAt(m))
 	for _, run := range m.Schedule {
 		if run.Round != round+1 {
 			_ = w.fail("the schedule of snapshot %d goes from round %d to %d", m.Number, round, run.Round)
 		}
 		for k := range run.Rounds {
-			var updates []update // one update per optimizer step
+			var updates []gradientSum // one update per optimizer step
 			for i, s := range run.Steps {
 				var ids []uint64
 				p, first := parts.Partition(s.Partition), s.First+k*s.Rows
 				if p >= 0 {
-					ids = w.rows(p)[first : first+s.Rows]
+					ids = w.partitionLog(p)[first : first+s.Rows]
 				} else {
 					p, first = 0, merged.rank
 					ids = merged.take(s.Rows)
@@ -263,7 +263,7 @@ func (c *checks) serial(w *World, m *snapshot.Manifest, merged mergedRows, shard
 				}
 				var pulled uint64
 				for _, id := range ids {
-					pulled += of(id).pull(id)
+					pulled += of(id).paramHash(id)
 				}
 				if w.cfg.hasPages() && parts.Partition(s.Partition) < 0 { // each lane sees the pages that the one before it has left
 					own := pagesIn(ids, func(id uint64) (shard, bool) { return of(id), true })
@@ -273,7 +273,7 @@ func (c *checks) serial(w *World, m *snapshot.Manifest, merged mergedRows, shard
 					}
 				}
 				if i == 0 || !edition.SummedRounds.In(m.Spec.Rules) {
-					updates = append(updates, update{})
+					updates = append(updates, gradientSum{})
 				}
 				updates[len(updates)-1].add(ids, gradientOf(pulled, first, p))
 			}
@@ -297,8 +297,8 @@ func (c *checks) serial(w *World, m *snapshot.Manifest, merged mergedRows, shard
 	c.refs[m.Number], c.rounds[m.Number] = ref, round
 }
 
-// version checks that a new model version is readable, and that its counts include exactly the rows below its offsets.
-func (c *checks) version(w *World, n int64) {
+// checkVersion checks that a new model version is readable, and that its counts include exactly the rows below its offsets.
+func (c *invariants) checkVersion(w *World, n int64) {
 	files, err := snapshot.ReadVersion(context.Background(), w.disk.bucket, modelName, n)
 	if err != nil {
 		_ = w.fail("version %d exists and cannot be read: %v", n, err)
@@ -309,7 +309,7 @@ func (c *checks) version(w *World, n int64) {
 	}
 	want := map[uint64]float32{}
 	for p, next := range files.Version.Cut {
-		for _, id := range w.rows(p)[w.first(p):next] {
+		for _, id := range w.partitionLog(p)[w.startOffset(p):next] {
 			want[id]++
 		}
 	}
@@ -324,10 +324,10 @@ func (c *checks) version(w *World, n int64) {
 	}
 }
 
-// champion checks a new champion record, the record that says which model version serves.
-func (c *checks) champion(w *World, n int64, by string) {
+// checkChampion checks a new champion record, the record that says which model version serves.
+func (c *invariants) checkChampion(w *World, n int64, by string) {
 	ctx, b := context.Background(), w.disk.bucket
-	chain, _ := registry.Champions(b, modelName)
+	chain, _ := registry.ChampionChain(b, modelName)
 	rec, err := registry.ReadChampion(ctx, chain, n)
 	if err != nil {
 		_ = w.fail("champion record %d: %v", n, err)
@@ -359,28 +359,28 @@ func (c *checks) champion(w *World, n int64, by string) {
 	c.why[rec.Why] = true
 }
 
-// served checks that the version that a replica has begun to serve was published.
-func (c *checks) served(w *World, n *node, version int64) {
+// checkServedVersion checks that the version that a replica has begun to serve was published.
+func (c *invariants) checkServedVersion(w *World, n *node, version int64) {
 	if !c.published[version] {
 		_ = w.fail("%s serves version %d, which was never published", n.name, version)
 	}
 }
 
-// answered checks that the version named in a prediction was published.
-func (c *checks) answered(w *World, from string, version int64) {
+// checkPrediction checks that the version named in a prediction was published.
+func (c *invariants) checkPrediction(w *World, from string, version int64) {
 	if !c.published[version] {
 		_ = w.fail("%s answers from version %d, which was never published", from, version)
 	}
 }
 
-// final records the newest snapshot as the job's result, once the gate has decided on every candidate version. It
+// recordFinalSnapshot records the newest snapshot as the job's result, once the gate has decided on every candidate version. It
 // reports whether the simulation is over.
-func (c *checks) final(w *World) bool {
+func (c *invariants) recordFinalSnapshot(w *World) bool {
 	if c.last == nil {
 		_ = w.fail("the job has finished without a snapshot")
 		return true
 	}
-	for _, n := range w.roles("t") {
+	for _, n := range w.runningNodes("t") {
 		if n.trainer != nil && n.trainer.val != nil && n.trainer.val.done {
 			w.final = c.last
 			return true
@@ -389,14 +389,14 @@ func (c *checks) final(w *World) bool {
 	return false
 }
 
-// end checks the conditions that must hold at the end of a run.
-func (c *checks) end(w *World) {
+// checkEndOfRun checks the conditions that must hold at the end of a run.
+func (c *invariants) checkEndOfRun(w *World) {
 	if w.disk.lied || w.broker.lied || w.final == nil {
 		return
 	}
 	for p := range c.cut {
-		if c.cut[p] != int64(len(w.rows(p))) && !w.cfg.Bounded {
-			_ = w.fail("the job has finished at %v, and partition %d has %d rows", c.cut, p, len(w.rows(p)))
+		if c.cut[p] != int64(len(w.partitionLog(p))) && !w.cfg.Bounded {
+			_ = w.fail("the job has finished at %v, and partition %d has %d rows", c.cut, p, len(w.partitionLog(p)))
 		}
 	}
 	for _, key := range sortedKeys(w.clients.produced) {
@@ -443,18 +443,18 @@ func (c *checks) end(w *World) {
 	}
 }
 
-// floorOf is the key of checks.floors: one partition in one generation of the job.
-type floorOf struct {
+// floorKey is the key of checks.floors: one partition in one generation of the job.
+type floorKey struct {
 	generation uint64
 	partition  int
 }
 
-// acked checks that every parameter server holds a batch that a worker considers acknowledged.
-func (c *checks) acked(w *World, l *loop, p int, next int64) {
-	at := floorOf{l.generation, p}
+// checkAckedBatch checks that every parameter server holds a batch that a worker considers acknowledged.
+func (c *invariants) checkAckedBatch(w *World, l *workerLoop, p int, next int64) {
+	at := floorKey{l.generation, p}
 	c.floors[at] = max(c.floors[at], next)
 	for _, id := range l.pss {
-		n, incarnation := w.member(id)
+		n, incarnation := w.lookupMember(id)
 		if n == nil || n.ps == nil || n.incarnation != incarnation {
 			continue
 		}
@@ -467,20 +467,20 @@ func (c *checks) acked(w *World, l *loop, p int, next int64) {
 	}
 }
 
-// strayTries is how many times, a millisecond apart, World.stray looks for a batch that its invalid push can overlap.
+// strayTries is how many times, a millisecond apart, World.sendOverlappingPush looks for a batch that its invalid push can overlap.
 const strayTries = 200
 
-// stray sends a parameter server an invalid push that overlaps the last batch it applied. The server must not
+// sendOverlappingPush sends a parameter server an invalid push that overlaps the last batch it applied. The server must not
 // acknowledge it. The push is delayed until there is a batch that some server may still lack, because servers skip
 // older pushes without checking them.
-func (w *World) stray(n *node, partition, tries int) {
+func (w *World) sendOverlappingPush(n *node, partition, tries int) {
 	if n.ps == nil || partition >= len(n.ps.asg.Partitions) {
 		return
 	}
 	all := n.ps.watch.ranges[partition]
-	if len(all) == 0 || all[len(all)-1].Next <= w.checks.floors[floorOf{n.ps.watch.generation, partition}] {
+	if len(all) == 0 || all[len(all)-1].Next <= w.checks.floors[floorKey{n.ps.watch.generation, partition}] {
 		if tries > 1 {
-			w.on(n, n.incarnation, ms, func() { w.stray(n, partition, tries-1) })
+			w.runOnNode(n, n.incarnation, ms, func() { w.sendOverlappingPush(n, partition, tries-1) })
 		}
 		return
 	}
@@ -512,20 +512,20 @@ type psWatch struct {
 	ranges     map[int][]tidemill.Range
 }
 
-func (x *psWatch) restored(p *psNode, a tidemill.Assignment) {
-	x.began(p, a.Generation, order.Start(&a))
+func (x *psWatch) onRestore(p *psNode, a tidemill.Assignment) {
+	x.resetOffsets(p, a.Generation, order.Start(&a))
 }
 
-// began resets the tracked offsets to those at which server p starts, after a restore or when it takes over its first
+// resetOffsets resets the tracked offsets to those at which server p starts, after a restore or when it takes over its first
 // shard.
-func (x *psWatch) began(p *psNode, generation uint64, cut tidemill.Cut) {
+func (x *psWatch) resetOffsets(p *psNode, generation uint64, cut tidemill.Cut) {
 	*x = psWatch{generation, map[int]int64{}, map[int]int64{}, map[int]uint64{}, map[int][]tidemill.Range{}}
 	for i, next := range cut {
 		x.next[i], x.held[i] = next, next
 	}
 }
 
-func (x *psWatch) fenced(p *psNode, ev *pscore.Event) {
+func (x *psWatch) onFence(p *psNode, ev *pscore.Event) {
 	if ev.Generation != x.generation {
 		_ = p.w.fail("%s lets generation %d fence, and is in %d", p.n.id(), ev.Generation, x.generation)
 	}
@@ -535,15 +535,15 @@ func (x *psWatch) fenced(p *psNode, ev *pscore.Event) {
 	x.epochs[ev.Partition] = ev.Epoch
 }
 
-// served checks that the answer to a pull reflects all earlier pushes of the same partition, even if the pull overtook
+// onPullAnswered checks that the answer to a pull reflects all earlier pushes of the same partition, even if the pull overtook
 // them.
-func (x *psWatch) served(p *psNode, ev *pscore.Event) {
+func (x *psWatch) onPullAnswered(p *psNode, ev *pscore.Event) {
 	if next, known := x.next[ev.Partition]; known && next < ev.After {
 		_ = p.w.fail("%s serves partition %d a pull for offset %d, and has applied it only below %d", p.n.id(), ev.Partition, ev.After, next)
 	}
 }
 
-func (x *psWatch) accepted(p *psNode, ev *pscore.Event) {
+func (x *psWatch) onPushAccepted(p *psNode, ev *pscore.Event) {
 	if ev.Generation != x.generation {
 		_ = p.w.fail("%s accepts a push of generation %d in generation %d", p.n.id(), ev.Generation, x.generation)
 	}
@@ -552,13 +552,13 @@ func (x *psWatch) accepted(p *psNode, ev *pscore.Event) {
 	}
 	// A push that is acknowledged as already applied must match an applied range exactly, unless every server has moved
 	// past it.
-	if r := ev.Range; r.First < x.next[ev.Partition] && !slices.Contains(x.ranges[ev.Partition], r) && r.Next > p.w.checks.floors[floorOf{x.generation, ev.Partition}] {
+	if r := ev.Range; r.First < x.next[ev.Partition] && !slices.Contains(x.ranges[ev.Partition], r) && r.Next > p.w.checks.floors[floorKey{x.generation, ev.Partition}] {
 		_ = p.w.fail("%s acknowledges %v of partition %d, and has applied %v", p.n.id(), r, ev.Partition, x.ranges[ev.Partition])
 	}
 	x.held[ev.Partition] = max(x.held[ev.Partition], ev.Range.Next)
 }
 
-func (x *psWatch) applied(p *psNode, e *pscore.Effect, g gradient) {
+func (x *psWatch) onPushApplied(p *psNode, e *pscore.Effect, g gradient) {
 	if g.generation != x.generation {
 		_ = p.w.fail("%s applies a push of generation %d in generation %d", p.n.id(), g.generation, x.generation)
 	}
@@ -575,7 +575,7 @@ func (x *psWatch) applied(p *psNode, e *pscore.Effect, g gradient) {
 	x.ranges[e.Partition] = append(x.ranges[e.Partition], e.Range)
 }
 
-func (x *psWatch) captured(p *psNode, ev *pscore.Event) {
+func (x *psWatch) onCapture(p *psNode, ev *pscore.Event) {
 	if ev.Generation != x.generation {
 		_ = p.w.fail("%s captures a snapshot of generation %d in generation %d", p.n.id(), ev.Generation, x.generation)
 	}

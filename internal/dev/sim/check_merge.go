@@ -52,9 +52,9 @@ func assignmentAt(m *snapshot.Manifest) *tidemill.Assignment {
 	return &tidemill.Assignment{Spec: m.Spec, Origins: m.Origins, Cut: m.Cut, Lanes: m.Lanes}
 }
 
-// ordered checks that the row order recorded with a new snapshot starts at its parent's offsets and ends at its own. It
+// checkRowOrder checks that the row order recorded with a new snapshot starts at its parent's offsets and ends at its own. It
 // returns the rows in between.
-func (c *checks) ordered(w *World, m *snapshot.Manifest) mergedRows {
+func (c *invariants) checkRowOrder(w *World, m *snapshot.Manifest) mergedRows {
 	c.parents[m.Number] = m
 	a := assignmentAt(m)
 	to := order.OfTopic(a, m.Cut)
@@ -78,7 +78,7 @@ func (c *checks) ordered(w *World, m *snapshot.Manifest) mergedRows {
 		}
 	}
 	for p := len(before); p < len(m.Cut); p++ {
-		before = append(before, w.first(p))
+		before = append(before, w.startOffset(p))
 	}
 	from := order.OfTopic(a, before)
 	span := order.Span{Rank: m.Lanes.Rows(), From: from}
@@ -95,12 +95,12 @@ func (c *checks) ordered(w *World, m *snapshot.Manifest) mergedRows {
 			m.Number, span.From, end, span.End(), from, to, m.Lanes.Rows())
 		return mergedRows{}
 	}
-	return c.rowsOf(w, m, span)
+	return c.snapshotRows(w, m, span)
 }
 
-// rowsOf returns the rows that a snapshot added, in their recorded training order. It checks that the backlog (the rows
+// snapshotRows returns the rows that a snapshot added, in their recorded training order. It checks that the backlog (the rows
 // that existed at submission) comes first, sorted by time.
-func (c *checks) rowsOf(w *World, m *snapshot.Manifest, span order.Span) mergedRows {
+func (c *invariants) snapshotRows(w *World, m *snapshot.Manifest, span order.Span) mergedRows {
 	rows, at, backlog := mergedRows{rank: span.Rank}, span.From.Clone(), m.Spec.Train.Backlog
 	for p, n := range span.Picks.All() {
 		for range n {
@@ -121,16 +121,16 @@ func (c *checks) rowsOf(w *World, m *snapshot.Manifest, span order.Span) mergedR
 	return rows
 }
 
-// granted checks a grant, the trainer's permission to train further rounds of the merged log. Every server must have
+// checkGrant checks a grant, the trainer's permission to train further rounds of the merged log. Every server must have
 // applied the rows that the grant declares as applied everywhere. At a positive staleness s, every server must also
 // have applied the round that lies s+1 rounds before each granted one.
-func (c *checks) granted(w *World, a *tidemill.Assignment, e *trainercore.Effect) {
+func (c *invariants) checkGrant(w *World, a *tidemill.Assignment, e *trainercore.Effect) {
 	if e.Partition >= len(a.Lanes) || e.Run.Count == 0 {
 		return
 	}
 	held := func(r laneRound) bool {
 		for lane, next := range r.next {
-			if c.floors[floorOf{a.Generation, lane}] < next {
+			if c.floors[floorKey{a.Generation, lane}] < next {
 				return false
 			}
 		}

@@ -11,14 +11,14 @@ import (
 // clients models the users that submit jobs, append rows, promote versions and request predictions. They retry failed
 // requests, and record the ones that were acknowledged.
 type clients struct {
-	produced    map[string]produced // acknowledged appends by key
-	submitted   map[string]bool     // names of the jobs whose submission was acknowledged
-	promoted    map[string]int64    // version of each acknowledged promotion, keyed by its reason
+	produced    map[string]producedBatch // acknowledged appends by key
+	submitted   map[string]bool          // names of the jobs whose submission was acknowledged
+	promoted    map[string]int64         // version of each acknowledged promotion, keyed by its reason
 	predictions int
 	tries       int
 }
 
-type produced struct {
+type producedBatch struct {
 	partition int
 	rng       tidemill.Range
 	rows      []uint64
@@ -38,7 +38,7 @@ func (c *clients) submit(w *World) {
 	if w.cfg.Lanes > 0 {
 		a.Spec.Rules = tidemill.RulesLanes
 	}
-	if order.Merges(&a.Spec.Train, len(w.topic)) {
+	if order.NeedsMergedLog(&a.Spec.Train, len(w.topic)) {
 		a.Spec.Train.Backlog = w.topicEnd()
 	}
 	if w.cfg.Bounded {
@@ -47,30 +47,30 @@ func (c *clients) submit(w *World) {
 			a.Proof = a.Spec.Train.End.Rows() * 4 / 5
 		}
 	}
-	c.request(w, n, 1<<30, "kv", func(_ *node, answer func(any, error)) {
+	c.retryRequest(w, n, 1<<30, "kv", func(_ *node, answer func(any, error)) {
 		if w.records.rev == 0 {
-			w.records = record{rev: 1, asg: a}
+			w.records = assignmentRecord{rev: 1, asg: a}
 		}
 		answer(nil, nil)
 	}, func(any) { c.submitted = map[string]bool{jobName: true} })
 }
 
-// request repeats a call until it succeeds, at most tries times.
-func (c *clients) request(w *World, n *node, tries int, to string, serve func(n *node, answer func(any, error)), done func(any)) {
+// retryRequest repeats a call until it succeeds, at most tries times.
+func (c *clients) retryRequest(w *World, n *node, tries int, to string, serve func(n *node, answer func(any, error)), done func(any)) {
 	w.call(n, to, "client", serve, func(v any, err error) {
 		if err == nil {
 			done(v)
 			return
 		}
 		if tries > 1 {
-			w.on(n, n.incarnation, 50*ms, func() { c.request(w, n, tries-1, to, serve, done) })
+			w.runOnNode(n, n.incarnation, 50*ms, func() { c.retryRequest(w, n, tries-1, to, serve, done) })
 		}
 	})
 }
 
 // leader returns the trainer to which clients send requests: the first one that considers itself the leader.
 func (w *World) leader() string {
-	for _, n := range w.roles("t") {
+	for _, n := range w.runningNodes("t") {
 		if n.trainer != nil && n.trainer.leads {
 			return n.id()
 		}
@@ -87,14 +87,14 @@ func (c *clients) produce(w *World, partition, count int) {
 	n := w.nodes["client"]
 	c.tries++
 	key := fmt.Sprintf("client/%09d", c.tries)
-	rows := w.draw(count)
-	c.request(w, n, maxTries, "log", func(_ *node, answer func(any, error)) {
+	rows := w.generateRows(count)
+	c.retryRequest(w, n, maxTries, "log", func(_ *node, answer func(any, error)) {
 		answer(w.broker.append(p, key, rows, w.disk.lying > 0), nil)
 	}, func(v any) {
 		if c.produced == nil {
-			c.produced = map[string]produced{}
+			c.produced = map[string]producedBatch{}
 		}
-		c.produced[key] = produced{p, v.(tidemill.Range), rows}
+		c.produced[key] = producedBatch{p, v.(tidemill.Range), rows}
 	})
 }
 
@@ -105,7 +105,7 @@ func (c *clients) promote(w *World) {
 	why := fmt.Sprintf("try %0*d", 1+c.tries%7, c.tries)
 	var try func(left int)
 	try = func(left int) {
-		c.request(w, n, 1, w.leader(), func(n *node, answer func(any, error)) {
+		c.retryRequest(w, n, 1, w.leader(), func(n *node, answer func(any, error)) {
 			if n.trainer == nil || n.trainer.val == nil {
 				answer(nil, fmt.Errorf("this trainer is not the leader: %w", tidemill.ErrNotReady))
 				return
@@ -118,7 +118,7 @@ func (c *clients) promote(w *World) {
 			c.promoted[why] = v.(int64)
 		})
 		if left > 1 {
-			w.on(n, n.incarnation, 2*rpcLimit, func() {
+			w.runOnNode(n, n.incarnation, 2*rpcLimit, func() {
 				if _, ok := c.promoted[why]; !ok {
 					try(left - 1)
 				}
@@ -130,7 +130,7 @@ func (c *clients) promote(w *World) {
 
 // predict requests a prediction from a replica.
 func (c *clients) predict(w *World, to string) {
-	c.request(w, w.nodes["client"], 2, to, func(n *node, answer func(any, error)) {
+	c.retryRequest(w, w.nodes["client"], 2, to, func(n *node, answer func(any, error)) {
 		if n.serving == nil {
 			answer(nil, fmt.Errorf("no server: %w", tidemill.ErrUnavailable))
 			return
@@ -138,13 +138,13 @@ func (c *clients) predict(w *World, to string) {
 		n.serving.predict(answer)
 	}, func(v any) {
 		c.predictions++
-		w.checks.answered(w, to, v.(int64))
+		w.checks.checkPrediction(w, to, v.(int64))
 	})
 }
 
-// control sends an event to the state machine of the leading trainer, as a client request.
-func (c *clients) control(w *World, ev trainercore.Event) {
-	c.request(w, w.nodes["client"], maxTries, w.leader(), func(n *node, answer func(any, error)) {
+// sendToLeader sends an event to the state machine of the leading trainer, as a client request.
+func (c *clients) sendToLeader(w *World, ev trainercore.Event) {
+	c.retryRequest(w, w.nodes["client"], maxTries, w.leader(), func(n *node, answer func(any, error)) {
 		if n.trainer == nil || n.trainer.core == nil {
 			answer(nil, fmt.Errorf("this trainer is not the leader: %w", tidemill.ErrNotReady))
 			return
@@ -162,17 +162,17 @@ func (c *clients) finish(w *World) {
 	if w.records.rev > 0 && !tidemill.JobOver(a.State) {
 		whole := w.checks.cut != nil && len(w.checks.cut) == len(a.Cut)
 		for p, next := range w.checks.cut {
-			whole = whole && next >= int64(len(w.rows(p)))
+			whole = whole && next >= int64(len(w.partitionLog(p)))
 		}
 		switch {
 		case a.State == tidemill.JobPaused:
-			c.control(w, trainercore.Event{Kind: trainercore.Resume})
+			c.sendToLeader(w, trainercore.Event{Kind: trainercore.Resume})
 		case a.Spec.Train.End != nil:
 		case whole:
-			c.control(w, trainercore.Event{Kind: trainercore.Stop, Final: tidemill.JobFinished})
+			c.sendToLeader(w, trainercore.Event{Kind: trainercore.Stop, Final: tidemill.JobFinished})
 		default:
-			c.control(w, trainercore.Event{Kind: trainercore.Due})
+			c.sendToLeader(w, trainercore.Event{Kind: trainercore.Due})
 		}
 	}
-	w.on(w.nodes["client"], w.nodes["client"].incarnation, watchEvery, func() { c.finish(w) })
+	w.runOnNode(w.nodes["client"], w.nodes["client"].incarnation, watchEvery, func() { c.finish(w) })
 }

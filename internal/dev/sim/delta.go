@@ -12,16 +12,16 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// changed is one parameter server's part of a delta: the current values of the changed rows, by shard.
-type changed struct {
+// deltaPart is one parameter server's part of a delta: the current values of the changed rows, by shard.
+type deltaPart struct {
 	shards   map[int]shard
 	examples int64
 }
 
-// changes returns the parameter rows that changed since the last delta or, if the argument whole is true, since the
+// changedRows returns the parameter rows that changed since the last delta or, if the argument whole is true, since the
 // last snapshot. It models the method job.changes of package ps.
-func (p *psNode) changes(whole bool) (changed, error) {
-	out := changed{map[int]shard{}, p.core.Examples()}
+func (p *psNode) changedRows(whole bool) (deltaPart, error) {
+	out := deltaPart{map[int]shard{}, p.core.Examples()}
 	for k := range p.shards {
 		if s := p.since[k]; whole && !s.known && s.tried == nil || !whole && p.deltaRows[k] == nil {
 			return out, fmt.Errorf("ps: the changes in shard %d are not known: %w", k, tidemill.ErrConflict)
@@ -54,18 +54,18 @@ func (t *trainerNode) wantDelta() {
 // deltaOver reports the outcome of a delta to the core, and schedules the next request.
 func (t *trainerNode) deltaOver(core *trainercore.Core, ev trainercore.Event) {
 	t.post(core, ev)
-	t.w.on(t.n, t.n.incarnation, deltaEvery, func() {
+	t.w.runOnNode(t.n, t.n.incarnation, deltaEvery, func() {
 		if t.core == core {
 			t.wantDelta()
 		}
 	})
 }
 
-// delta requests each parameter server's part of a delta, like the real trainer's run.takeDelta, and checks the result.
-func (t *trainerNode) delta(core *trainercore.Core, e trainercore.Effect) {
+// takeDelta requests each parameter server's part of a delta, like the real trainer's run.takeDelta, and checks the result.
+func (t *trainerNode) takeDelta(core *trainercore.Core, e trainercore.Effect) {
 	a := core.Assignment()
 	ev := pscore.Event{Kind: pscore.Changes, Generation: a.Generation, Routes: a.Routes(), Number: e.Number, Base: e.Base, Since: e.Since, Round: e.Round, Cut: e.Cut}
-	parts, over := []changed{}, false
+	parts, over := []deltaPart{}, false
 	for _, id := range e.PS {
 		t.w.call(t.n, id, "delta", func(n *node, answer func(any, error)) {
 			if n.ps == nil {
@@ -82,36 +82,36 @@ func (t *trainerNode) delta(core *trainercore.Core, e trainercore.Effect) {
 				t.deltaOver(core, trainercore.Event{Kind: trainercore.DeltaMissed, Number: e.Number})
 				return
 			}
-			if parts = append(parts, v.(changed)); len(parts) == len(e.PS) {
-				t.w.checks.delta(t.w, a.Generation, &e, parts)
+			if parts = append(parts, v.(deltaPart)); len(parts) == len(e.PS) {
+				t.w.checks.applyDelta(t.w, a.Generation, &e, parts)
 				t.deltaOver(core, trainercore.Event{Kind: trainercore.DeltaTaken, Number: e.Number})
 			}
 		})
 	}
 }
 
-// view is the state of a replica that has applied deltas to a snapshot.
-type view struct {
+// replicaState is the state of a replica that has applied deltas to a snapshot.
+type replicaState struct {
 	generation uint64 // generation of the applied deltas; 0 for a snapshot without deltas
 	cut        tidemill.Cut
 	shards     []shard
 }
 
-// delta applies a delta to the replica's state and to the last snapshot, skipping either if the delta does not continue
+// applyDelta applies a delta to the replica's state and to the last snapshot, skipping either if the delta does not continue
 // from its offsets. Each result must count every row below the delta's end offsets exactly once.
-func (c *checks) delta(w *World, generation uint64, e *trainercore.Effect, parts []changed) {
-	if w.lied() || w.broker.lied {
+func (c *invariants) applyDelta(w *World, generation uint64, e *trainercore.Effect, parts []deltaPart) {
+	if w.lostDurableData() || w.broker.lied {
 		return
 	}
-	states := []view{c.view}
+	states := []replicaState{c.view}
 	if c.last != nil && c.last.shards != nil {
-		states = append(states, view{0, c.last.manifest.Cut, c.last.shards})
+		states = append(states, replicaState{0, c.last.manifest.Cut, c.last.shards})
 	}
 	for _, v := range states {
-		if v.shards == nil || v.generation != 0 && v.generation != generation || !delta.Between(e.FromOffsets, v.cut, e.Offsets) {
+		if v.shards == nil || v.generation != 0 && v.generation != generation || !delta.IsCutBetween(e.FromOffsets, v.cut, e.Offsets) {
 			continue
 		}
-		next := view{generation, e.Offsets.Clone(), make([]shard, len(v.shards))}
+		next := replicaState{generation, e.Offsets.Clone(), make([]shard, len(v.shards))}
 		for i, s := range v.shards {
 			next.shards[i] = s.clone()
 		}
@@ -121,14 +121,14 @@ func (c *checks) delta(w *World, generation uint64, e *trainercore.Effect, parts
 				maps.Copy(next.shards[k].value, rows.value)
 			}
 		}
-		c.ledger(w, &snapshot.Manifest{Number: -e.Number, Cut: e.Offsets, Examples: parts[0].examples}, next.shards)
+		c.checkExactlyOnce(w, &snapshot.Manifest{Number: -e.Number, Cut: e.Offsets, Examples: parts[0].examples}, next.shards)
 		c.view = next
 		c.appliedDeltas++
 	}
 }
 
-// same compares the replica's state with a snapshot, value by value, if both have reached the same offsets.
-func (c *checks) same(w *World, m *snapshot.Manifest, shards []shard) {
+// checkReplicaState compares the replica's state with a snapshot, value by value, if both have reached the same offsets.
+func (c *invariants) checkReplicaState(w *World, m *snapshot.Manifest, shards []shard) {
 	if c.view.generation != m.Generation || !slices.Equal(c.view.cut, m.Cut) {
 		return
 	}

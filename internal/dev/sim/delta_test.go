@@ -12,7 +12,7 @@ func TestDeltasUnderFaults(t *testing.T) {
 			if *onlySeed != 0 {
 				seed = *onlySeed
 			}
-			c := Random(seed, staleness, *perSchedule)
+			c := RandomConfig(seed, staleness, *perSchedule)
 			c.Deltas = true
 			w, err := Check(c, nil)
 			if err != nil {

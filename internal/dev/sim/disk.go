@@ -58,8 +58,8 @@ func newDisk(w *World) *disk {
 // heal ends all disk faults.
 func (d *disk) heal() { d.full, d.failing, d.lying, d.partial, d.slow = 0, 0, 0, 0, 1 }
 
-// crashed simulates a power cut. Each object that is not durable is lost, truncated or left intact at random.
-func (d *disk) crashed() {
+// simulatePowerCut simulates a power cut. Each object that is not durable is lost, truncated or left intact at random.
+func (d *disk) simulatePowerCut() {
 	for _, name := range sortedKeys(d.objects) {
 		o := d.objects[name]
 		if o.durable {
@@ -79,7 +79,7 @@ func (d *disk) crashed() {
 	}
 }
 
-func (d *disk) restarted() {}
+func (d *disk) onRestart() {}
 
 // latency returns the duration of one store access.
 func (d *disk) latency() int64 {
@@ -89,20 +89,20 @@ func (d *disk) latency() int64 {
 	return (ms/2 + d.w.rng.Int64N(8*ms)) * d.slow
 }
 
-// do runs f on the store on behalf of n, and then calls done on n. If the error wraps ErrUnavailable, f may still have
+// accessStore runs f on the store on behalf of n, and then calls done on n. If the error wraps ErrUnavailable, f may still have
 // run, completely or in part.
-func (w *World) do(n *node, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
+func (w *World) accessStore(n *node, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
 	by, d := n.id(), w.disk
 	w.call(n, "store", "store", func(s *node, answer func(any, error)) {
-		w.on(s, s.incarnation, d.latency(), func() {
+		w.runOnNode(s, s.incarnation, d.latency(), func() {
 			err := f(context.Background(), d.bucket)
-			w.checks.stored(w, by)
+			w.checks.checkStoreChanges(w, by)
 			answer(nil, err)
 		})
 	}, func(_ any, err error) { done(err) })
 }
 
-// storeRunner is a function that runs f against the simulated store: either World.do or World.process.
+// storeRunner is a function that runs f against the simulated store: either World.accessStore or World.startStoreProcess.
 type storeRunner func(n *node, f func(ctx context.Context, b *blob.Bucket) error, done func(error))
 
 // retryStore runs f through the given storeRunner. It retries until f succeeds or fails permanently, or until the
@@ -118,7 +118,7 @@ func (w *World) retryStore(n *node, active func() bool, how storeRunner, f func(
 				errors.Is(err, tidemill.ErrInvalid) || errors.Is(err, tidemill.ErrCorrupt):
 				done(err)
 			default:
-				w.on(n, n.incarnation, wait, func() {
+				w.runOnNode(n, n.incarnation, wait, func() {
 					if active() {
 						try()
 					}
@@ -166,8 +166,8 @@ func (d *disk) put(name string, data []byte, create bool) error {
 
 var errExists = errors.New("an object with that name exists")
 
-// take returns the names created and deleted since the last call.
-func (d *disk) take() (created, deleted []string) {
+// takeChangedNames returns the names created and deleted since the last call.
+func (d *disk) takeChangedNames() (created, deleted []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	created, deleted = d.created, d.deleted

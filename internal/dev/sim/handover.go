@@ -17,7 +17,7 @@ type shardCopy struct {
 	whole  bool
 	shard  shard
 	ledger *wire.Ledger
-	since  *since // the shard's changes since its last snapshot; set only in the final copy, like the field ledger
+	since  *changeTracker // the shard's changes since its last snapshot; set only in the final copy, like the field ledger
 }
 
 // merge copies the rows of h into s.
@@ -26,9 +26,9 @@ func (s shard) merge(h shardCopy) {
 	maps.Copy(s.value, h.shard.value)
 }
 
-// give returns a copy of a shard for the server that takes it over: the whole shard, or the rows changed since the
+// exportShard returns a copy of a shard for the server that takes it over: the whole shard, or the rows changed since the
 // previous copy. It carries out the effects pscore.Give and pscore.GiveRest.
-func (p *psNode) give(e pscore.Effect) shardCopy {
+func (p *psNode) exportShard(e pscore.Effect) shardCopy {
 	s := p.shards[e.Shard]
 	h := shardCopy{copy: e.Copy, whole: e.Whole, ledger: e.Ledger}
 	if e.Whole {
@@ -83,9 +83,9 @@ func (p *psNode) fetch(e pscore.Effect) {
 	pass()
 }
 
-// adopt asks a parameter server to copy a shard from its current owner, or to complete that move. It carries out the
+// requestShardMove asks a parameter server to copy a shard from its current owner, or to complete that move. It carries out the
 // effects trainercore.CopyShard and trainercore.SettleShard.
-func (t *trainerNode) adopt(core *trainercore.Core, e trainercore.Effect) {
+func (t *trainerNode) requestShardMove(core *trainercore.Core, e trainercore.Effect) {
 	a := core.Assignment()
 	ev := pscore.Event{Kind: pscore.Adopt, Generation: a.Generation, Routes: a.Routes(), Shard: e.Shard, Round: e.Round, Cut: e.Cut}
 	done := trainercore.Event{Kind: trainercore.Copied, Number: e.Number}
@@ -107,7 +107,7 @@ func (t *trainerNode) adopt(core *trainercore.Core, e trainercore.Effect) {
 			}
 			if errors.Is(err, tidemill.ErrUnavailable) || errors.Is(err, tidemill.ErrNotReady) {
 				if tries--; tries > 0 {
-					t.w.on(t.n, t.n.incarnation, t.w.delay(), try)
+					t.w.runOnNode(t.n, t.n.incarnation, t.w.messageDelay(), try)
 					return
 				}
 			}
@@ -125,7 +125,7 @@ func (t *trainerNode) adopt(core *trainercore.Core, e trainercore.Effect) {
 // install makes a received shard one of this parameter server's own.
 func (p *psNode) install(e pscore.Effect) {
 	if len(p.shards) == 0 {
-		p.watch.began(p, p.asg.Generation, p.core.Cut())
+		p.watch.resetOffsets(p, p.asg.Generation, p.core.Cut())
 	}
 	p.shards[e.Shard], p.since[e.Shard] = p.arriving[e.Shard], p.stored[e.Shard]
 	if e.Whole || p.since[e.Shard] == nil {
@@ -160,7 +160,7 @@ func (w *World) drain(n *node, polls int, back func()) {
 		}
 	}
 	if owns && polls > 0 && !tidemill.JobOver(w.records.asg.State) {
-		w.on(n, n.incarnation, leaseRenew/3, func() {
+		w.runOnNode(n, n.incarnation, leaseRenew/3, func() {
 			if n.session == s {
 				w.drain(n, polls-1, back)
 			}
@@ -176,12 +176,12 @@ func (w *World) drain(n *node, polls int, back func()) {
 	} else {
 		w.drained++
 	}
-	w.leave(n)
+	w.releaseAndStop(n)
 	back()
 }
 
-// leave releases a node's leases and stops it.
-func (w *World) leave(n *node) {
+// releaseAndStop releases a node's leases and stops it.
+func (w *World) releaseAndStop(n *node) {
 	if n.session != nil && n.pausedUntil <= w.now {
 		if n.trainer != nil {
 			n.trainer.election.release()

@@ -13,7 +13,7 @@ import (
 // topic's partitions. The type maps the lane's own offsets to rows of the topic.
 type lane struct {
 	number int
-	parts  order.Parts
+	parts  order.PartMap
 	runs   []laneRun // consecutive runs of rounds that the trainer has granted, starting with the one being trained
 	end    int64     // offset after the last run
 }
@@ -22,14 +22,14 @@ type lane struct {
 type laneRun struct {
 	tidemill.Range
 	span  order.Span
-	share order.Share
+	share order.LaneShare
 }
 
 // add appends the rows that the trainer has granted to the lane, unless the lane already has them or an earlier grant
 // was lost. The argument done is the offset below which the lane has trained all rows.
 func (l *lane) add(g *wire.Grant, done int64) error {
 	part, _ := g.Run.Part(l.number)
-	run := laneRun{tidemill.Range{First: part.First, Next: part.First + g.Run.Count*part.Step}, g.Order, order.ShareOf(&g.Run, l.number, l.parts.Lanes)}
+	run := laneRun{tidemill.Range{First: part.First, Next: part.First + g.Run.Count*part.Step}, g.Order, order.LaneShareOf(&g.Run, l.number, l.parts.Lanes)}
 	if g.Order.Rows != g.Run.Count*run.share.Every || len(g.Order.From) > len(l.parts.Topic) {
 		return fmt.Errorf("the order of a grant for lane %d does not fit its rounds or the topic: %w", l.number, tidemill.ErrCorrupt)
 	}
@@ -51,11 +51,11 @@ func (l *lane) rank(offset int64) int64 {
 	return run.span.Rank + run.share.Rank(offset-run.First)
 }
 
-// read reads the rows of a batch from the broker. If the job merges its partitions, it reads a range of each partition
+// readBatch reads the rows of a batch from the broker. If the job merges its partitions, it reads a range of each partition
 // and puts the rows in the order of the merged log.
-func (k *workerNode) read(l *loop, batch tidemill.Range, active func() bool, done func(rows []uint64, err error)) {
+func (k *workerNode) readBatch(l *workerLoop, batch tidemill.Range, active func() bool, done func(rows []uint64, err error)) {
 	if l.lane == nil {
-		k.w.broker.read(k.n, k.w.logOf(l.source), batch, active, done)
+		k.w.broker.read(k.n, k.w.logIndex(l.source), batch, active, done)
 		return
 	}
 	var ranks []int64

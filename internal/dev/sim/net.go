@@ -18,17 +18,17 @@ type network struct {
 // link is one direction between two nodes, for one kind of message. An empty kind stands for all messages.
 type link struct{ from, to, kind string }
 
-// cut blocks or unblocks messages of one kind from one node to another. Passing by = 1 adds a block, and by = −1
+// setLinkBlocked blocks or unblocks messages of one kind from one node to another. Passing by = 1 adds a block, and by = −1
 // removes one.
-func (w *World) cut(from, to, kind string, by int) {
+func (w *World) setLinkBlocked(from, to, kind string, by int) {
 	l := link{from, to, kind}
 	if w.net.cuts[l] += by; w.net.cuts[l] <= 0 {
 		delete(w.net.cuts, l)
 	}
 }
 
-// arrives decides whether a message gets through.
-func (w *World) arrives(from, to, kind string) bool {
+// messageArrives decides whether a message gets through.
+func (w *World) messageArrives(from, to, kind string) bool {
 	if w.net.cuts[link{from, to, ""}] > 0 || w.net.cuts[link{from, to, kind}] > 0 {
 		return false
 	}
@@ -42,11 +42,11 @@ func (w *World) chance(p float64) bool { return p > 0 && w.rng.Float64() < p }
 
 // send delivers a message to the given incarnation of a member. The message may be lost.
 func (w *World) send(from *node, to, kind string, f func(n *node)) {
-	dst, incarnation := w.member(to)
-	if dst == nil || !w.arrives(from.name, dst.name, kind) {
+	dst, incarnation := w.lookupMember(to)
+	if dst == nil || !w.messageArrives(from.name, dst.name, kind) {
 		return
 	}
-	w.on(dst, incarnation, w.delay(), func() { f(dst) })
+	w.runOnNode(dst, incarnation, w.messageDelay(), func() { f(dst) })
 }
 
 // call sends a request from one node to another and delivers the reply. The request may be lost or duplicated, and the
@@ -56,7 +56,7 @@ func (w *World) call(from *node, to, kind string, serve func(n *node, answer fun
 	incarnation := from.incarnation
 	answered := false
 	finish := func(v any, err error) {
-		w.on(from, incarnation, 0, func() {
+		w.runOnNode(from, incarnation, 0, func() {
 			if !answered {
 				answered = true
 				done(v, err)
@@ -64,7 +64,7 @@ func (w *World) call(from *node, to, kind string, serve func(n *node, answer fun
 		})
 	}
 	w.after(w.timeout(kind), func() { finish(nil, fmt.Errorf("no answer: %w", tidemill.ErrUnavailable)) })
-	dst, dstIncarnation := w.member(to)
+	dst, dstIncarnation := w.lookupMember(to)
 	if dst == nil {
 		return
 	}
@@ -74,15 +74,15 @@ func (w *World) call(from *node, to, kind string, serve func(n *node, answer fun
 		copies = 2
 	}
 	for range copies {
-		if !w.arrives(from.name, dst.name, kind) {
+		if !w.messageArrives(from.name, dst.name, kind) {
 			continue
 		}
-		w.on(dst, dstIncarnation, w.delay(), func() {
+		w.runOnNode(dst, dstIncarnation, w.messageDelay(), func() {
 			serve(dst, func(v any, err error) {
-				if !w.arrives(dst.name, from.name, kind) {
+				if !w.messageArrives(dst.name, from.name, kind) {
 					return
 				}
-				w.after(w.delay(), func() { finish(v, err) })
+				w.after(w.messageDelay(), func() { finish(v, err) })
 			})
 		})
 	}

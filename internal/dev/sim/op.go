@@ -84,7 +84,7 @@ func (o Op) arg(i int) string {
 	return ""
 }
 
-func (o Op) num(i int) int64 {
+func (o Op) intArg(i int) int64 {
 	n, _ := strconv.ParseInt(o.arg(i), 10, 64)
 	return n
 }
@@ -105,53 +105,53 @@ func (w *World) apply(o Op) {
 	}
 	switch o.Verb {
 	case "produce":
-		w.clients.produce(w, int(o.num(0)), int(o.num(1)))
+		w.clients.produce(w, int(o.intArg(0)), int(o.intArg(1)))
 		return
 	case "heat":
-		w.heat = uint64(o.num(0))
+		w.heat = uint64(o.intArg(0))
 		return
 	case "grow":
-		w.grow(int(o.num(0)))
+		w.addLateTopicPartition(int(o.intArg(0)))
 		return
 	case "widen":
-		w.widen(int(o.num(0)))
+		w.addTopicPartition(int(o.intArg(0)))
 		return
 	case "promote":
 		w.clients.promote(w)
 		return
 	case "savepoint":
-		w.clients.control(w, trainercore.Event{Kind: trainercore.Due})
+		w.clients.sendToLeader(w, trainercore.Event{Kind: trainercore.Due})
 		return
 	case "keep":
-		w.clients.keep(w)
+		w.clients.createSavepoint(w)
 		return
 	case "unkeep":
-		w.clients.unkeep(w)
+		w.clients.deleteSavepoint(w)
 		return
 	case "hold":
-		w.clients.control(w, trainercore.Event{Kind: trainercore.Pause, Reason: "held"})
-		later(func() { w.clients.control(w, trainercore.Event{Kind: trainercore.Resume}) })
+		w.clients.sendToLeader(w, trainercore.Event{Kind: trainercore.Pause, Reason: "held"})
+		later(func() { w.clients.sendToLeader(w, trainercore.Event{Kind: trainercore.Resume}) })
 		return
 	case "resume":
-		w.clients.control(w, trainercore.Event{Kind: trainercore.Resume})
+		w.clients.sendToLeader(w, trainercore.Event{Kind: trainercore.Resume})
 		return
 	case "storm":
 		w.net.loss += 0.2
 		later(func() { w.net.loss = max(0, w.net.loss-0.2) })
 		return
 	case "cut":
-		w.cut(o.arg(0), o.arg(1), o.arg(2), 1)
-		later(func() { w.cut(o.arg(0), o.arg(1), o.arg(2), -1) })
+		w.setLinkBlocked(o.arg(0), o.arg(1), o.arg(2), 1)
+		later(func() { w.setLinkBlocked(o.arg(0), o.arg(1), o.arg(2), -1) })
 		return
 	case "mend":
-		w.cut(o.arg(0), o.arg(1), o.arg(2), -1)
+		w.setLinkBlocked(o.arg(0), o.arg(1), o.arg(2), -1)
 		return
 	case "disk":
 		w.diskFault(o, later)
 		return
 	case "join":
 		if n == nil {
-			n = w.add(o.arg(0)[:1], o.arg(0))
+			n = w.addNode(o.arg(0)[:1], o.arg(0))
 		}
 		w.start(n)
 		return
@@ -166,15 +166,15 @@ func (w *World) apply(o Op) {
 	case "start":
 		w.start(n)
 	case "stray":
-		w.stray(n, int(o.num(1)), strayTries)
+		w.sendOverlappingPush(n, int(o.intArg(1)), strayTries)
 	case "pause":
 		n.pausedUntil = max(n.pausedUntil, w.now+o.For)
-		w.after(o.For, func() { w.wake(n) })
+		w.after(o.For, func() { w.resumeNode(n) })
 	case "slow":
 		n.slow = 10
 		later(func() { n.slow = 0 })
 	case "jump":
-		n.offset += o.num(1) * ms
+		n.offset += o.intArg(1) * ms
 	case "predict":
 		w.clients.predict(w, n.name)
 	case "evict":
@@ -190,7 +190,7 @@ func (w *World) apply(o Op) {
 		if !n.up {
 			return
 		}
-		w.leave(n)
+		w.releaseAndStop(n)
 		n.gone = o.Verb == "leave"
 		later(func() { w.start(n) })
 	}

@@ -23,17 +23,17 @@ type psNode struct {
 	core   *pscore.Core
 	asg    tidemill.Assignment
 	shards map[int]shard
-	since  map[int]*since // changes since the last snapshots, by shard
+	since  map[int]*changeTracker // changes since the last snapshots, by shard
 	// arriving holds the shards that are being copied to this server. touched holds the changed rows of the shards that
 	// another server is copying.
 	arriving  map[int]shard
-	stored    map[int]*since // changes since the last snapshots of the shards that are being copied to this server
+	stored    map[int]*changeTracker // changes since the last snapshots of the shards that are being copied to this server
 	touched   map[int]map[uint64]bool
 	deltaRows map[int]map[uint64]bool // ids changed since the last delta, by shard; nil for a shard whose deltas are not requested
 	nextID    uint64
 	calls     map[uint64]*psCall
-	sum       update // the sum of the pushes since the last optimizer step
-	fault     error  // restore error, returned for every request of the generation in which it occurred
+	sum       gradientSum // the sum of the pushes since the last optimizer step
+	fault     error       // restore error, returned for every request of the generation in which it occurred
 	watch     psWatch
 }
 
@@ -44,7 +44,7 @@ type psCall struct {
 }
 
 type psMark struct {
-	shards   map[int]mark
+	shards   map[int]shardCapture
 	examples int64
 	attempt  int64
 }
@@ -65,12 +65,12 @@ type pullReply struct {
 
 func newPSNode(w *World, n *node) *psNode {
 	return &psNode{
-		w: w, n: n, core: pscore.New(w.cfg.Staleness), calls: map[uint64]*psCall{}, sum: update{},
-		shards: map[int]shard{}, since: map[int]*since{}, arriving: map[int]shard{}, stored: map[int]*since{}, touched: map[int]map[uint64]bool{}, deltaRows: map[int]map[uint64]bool{},
+		w: w, n: n, core: pscore.New(w.cfg.Staleness), calls: map[uint64]*psCall{}, sum: gradientSum{},
+		shards: map[int]shard{}, since: map[int]*changeTracker{}, arriving: map[int]shard{}, stored: map[int]*changeTracker{}, touched: map[int]map[uint64]bool{}, deltaRows: map[int]map[uint64]bool{},
 	}
 }
 
-func (p *psNode) assigned(a tidemill.Assignment) {
+func (p *psNode) onAssignment(a tidemill.Assignment) {
 	if a.Seq <= p.asg.Seq {
 		return
 	}
@@ -107,17 +107,17 @@ func (p *psNode) step(ev *pscore.Event) {
 			if slices.ContainsFunc(p.asg.Shards, func(o tidemill.Owner) bool { return o.Member == p.n.id() }) {
 				p.restore(p.asg)
 			} else {
-				p.shards, p.since = map[int]shard{}, map[int]*since{}
+				p.shards, p.since = map[int]shard{}, map[int]*changeTracker{}
 			}
 		case pscore.Apply:
 			g := e.Payload.(gradient)
-			p.watch.applied(p, &e, g)
+			p.watch.onPushApplied(p, &e, g)
 			p.sum.add(g.ids, g.grad)
 			for id, value := range g.pages {
-				p.change(id, func(s shard) { s.store(id, value) })
+				p.updateRow(id, func(s shard) { s.store(id, value) })
 			}
 			if !e.More || !edition.SummedRounds.In(p.asg.Spec.Rules) {
-				p.optimize()
+				p.optimizerStep()
 			}
 		case pscore.Fetch, pscore.FetchRest:
 			p.fetch(e)
@@ -143,37 +143,37 @@ func (p *psNode) step(ev *pscore.Event) {
 			case pscore.Refuse:
 				c.answer(nil, e.Err)
 			case pscore.Serve:
-				p.watch.served(p, &c.ev)
+				p.watch.onPullAnswered(p, &c.ev)
 				var sum uint64
 				for _, id := range c.ids {
 					if s, ok := p.shardOf(id); ok {
-						sum += s.pull(id)
+						sum += s.paramHash(id)
 					}
 				}
 				c.answer(pullReply{sum, pagesIn(c.ids, p.shardOf)}, nil)
 			case pscore.Accept:
 				if c.ev.Kind == pscore.Push {
-					p.watch.accepted(p, &c.ev)
+					p.watch.onPushAccepted(p, &c.ev)
 				}
 				c.answer(nil, nil)
 			case pscore.Fenced:
-				p.watch.fenced(p, &c.ev)
+				p.watch.onFence(p, &c.ev)
 				c.answer(e.Held, nil)
 			case pscore.Give, pscore.GiveRest:
-				c.answer(p.give(e), nil)
+				c.answer(p.exportShard(e), nil)
 			case pscore.GiveChanges:
-				d, err := p.changes(e.Whole)
+				d, err := p.changedRows(e.Whole)
 				if err != nil {
 					c.answer(nil, err)
 					continue
 				}
 				c.answer(d, nil)
 			case pscore.Capture:
-				p.watch.captured(p, &c.ev)
-				m := psMark{map[int]mark{}, p.core.Examples(), e.Attempt}
+				p.watch.onCapture(p, &c.ev)
+				m := psMark{map[int]shardCapture{}, p.core.Examples(), e.Attempt}
 				for i, s := range p.shards {
-					p.since[i].settle(e.Base)
-					m.shards[i] = p.since[i].take(s)
+					p.since[i].resolveCapture(e.Base)
+					m.shards[i] = p.since[i].capture(s)
 				}
 				c.answer(m, nil)
 			}
@@ -187,16 +187,16 @@ func (p *psNode) shardOf(id uint64) (shard, bool) {
 	return s, ok
 }
 
-// optimize takes one optimizer step on the summed pushes.
-func (p *psNode) optimize() {
+// optimizerStep takes one optimizer step on the summed pushes.
+func (p *psNode) optimizerStep() {
 	for id, u := range p.sum {
-		p.change(id, func(s shard) { s.step(id, u) })
+		p.updateRow(id, func(s shard) { s.step(id, u) })
 	}
 	clear(p.sum)
 }
 
-// change calls f with the shard of an id, if this server has it, and records that the id's row has changed.
-func (p *psNode) change(id uint64, f func(shard)) {
+// updateRow calls f with the shard of an id, if this server has it, and records that the id's row has changed.
+func (p *psNode) updateRow(id uint64, f func(shard)) {
 	k := tidemill.ShardOf(id, p.w.cfg.Shards)
 	if s, ok := p.shards[k]; ok {
 		f(s)
@@ -219,12 +219,12 @@ func (p *psNode) restore(a tidemill.Assignment) {
 	mine := func(i int) bool { return i < len(a.Shards) && a.Shards[i].Member == p.n.id() }
 	var shards []shard
 	var parts []snapshot.Part
-	p.w.retryStore(p.n, active, p.w.process, func(ctx context.Context, b *blob.Bucket) error {
+	p.w.retryStore(p.n, active, p.w.startStoreProcess, func(ctx context.Context, b *blob.Bucket) error {
 		shards = emptyShards(len(a.Shards))
 		if a.Snapshot == 0 {
 			return nil
 		}
-		chain, err := snapshot.Snapshots(b, jobName)
+		chain, err := snapshot.ManifestChain(b, jobName)
 		if err != nil {
 			return err
 		}
@@ -240,7 +240,7 @@ func (p *psNode) restore(a tidemill.Assignment) {
 			p.fault = fmt.Errorf("ps: restore snapshot %d: %w", a.Snapshot, err)
 			return
 		}
-		p.shards, p.since = map[int]shard{}, map[int]*since{}
+		p.shards, p.since = map[int]shard{}, map[int]*changeTracker{}
 		clear(p.deltaRows)
 		for i := range shards {
 			if mine(i) {
@@ -254,7 +254,7 @@ func (p *psNode) restore(a tidemill.Assignment) {
 				}
 			}
 		}
-		p.watch.restored(p, a)
+		p.watch.onRestore(p, a)
 		p.step(&pscore.Event{Kind: pscore.Restored, Generation: a.Generation, Number: a.Snapshot, Cut: order.Start(&a), Round: a.Round, Examples: a.Examples})
 	})
 }
@@ -262,7 +262,7 @@ func (p *psNode) restore(a tidemill.Assignment) {
 // handle passes a request to the core, which calls answer with the reply. It refuses the request if this process has
 // lost its session lease.
 func (p *psNode) handle(ev pscore.Event, ids []uint64, answer func(any, error)) {
-	if !p.n.alive() {
+	if !p.n.holdsLease() {
 		answer(nil, fmt.Errorf("ps: this process has lost its session lease: %w", tidemill.ErrFenced))
 		return
 	}
@@ -276,9 +276,9 @@ func (p *psNode) handle(ev pscore.Event, ids []uint64, answer func(any, error)) 
 	p.step(&ev)
 }
 
-// snapshot captures the shards, and reports that by calling the function marked. It then writes the captured state to
+// captureShards captures the shards, and reports that by calling the function marked. It then writes the captured state to
 // the store, and replies with a description of the written blobs.
-func (p *psNode) snapshot(ev pscore.Event, number int64, marked func(), answer func(any, error)) {
+func (p *psNode) captureShards(ev pscore.Event, number int64, marked func(), answer func(any, error)) {
 	p.handle(ev, nil, func(v any, err error) {
 		if err != nil {
 			answer(nil, err)
@@ -286,7 +286,7 @@ func (p *psNode) snapshot(ev pscore.Event, number int64, marked func(), answer f
 		}
 		m := v.(psMark)
 		marked()
-		if !p.n.alive() {
+		if !p.n.holdsLease() {
 			answer(nil, fmt.Errorf("ps: this process has lost its session lease: %w", tidemill.ErrFenced))
 			return
 		}
@@ -298,7 +298,7 @@ func (p *psNode) snapshot(ev pscore.Event, number int64, marked func(), answer f
 			return
 		}
 		var part snapshot.Part
-		p.w.do(p.n, func(ctx context.Context, b *blob.Bucket) (err error) {
+		p.w.accessStore(p.n, func(ctx context.Context, b *blob.Bucket) (err error) {
 			part, err = writePart(ctx, b, prefix, m.shards)
 			return err
 		}, func(err error) {
@@ -311,13 +311,13 @@ func (p *psNode) snapshot(ev pscore.Event, number int64, marked func(), answer f
 					x.tried.wrote, x.tried.done = part.Base(i, tableName), true
 				}
 			}
-			answer(written{part, m.examples}, err)
+			answer(snapshotReply{part, m.examples}, err)
 		})
 	})
 }
 
-// written is a parameter server's reply to a snapshot request.
-type written struct {
+// snapshotReply is a parameter server's reply to a snapshot request.
+type snapshotReply struct {
 	part     snapshot.Part
 	examples int64
 }

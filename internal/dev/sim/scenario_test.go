@@ -36,7 +36,7 @@ func TestScenarios(t *testing.T) {
 				asked := false
 				for _, line := range strings.Split(strings.TrimSpace(lines), "\n") {
 					asked = asked || line != "" && line[0] != '#'
-					more, err := s.Play(line)
+					more, err := s.RunLine(line)
 					transcript = append(transcript, more...)
 					if err != nil {
 						t.Fatalf("%s: %v\n%s", line, err, strings.Join(transcript, "\n"))

@@ -32,8 +32,8 @@ func (s *Script) Close() {
 	}
 }
 
-// Play executes one line of a scenario, and returns the trace lines that it produced.
-func (s *Script) Play(line string) (transcript []string, err error) {
+// RunLine executes one line of a scenario, and returns the trace lines that it produced.
+func (s *Script) RunLine(line string) (transcript []string, err error) {
 	words := strings.Fields(line)
 	if len(words) == 0 || words[0][0] == '#' {
 		return nil, nil
@@ -56,20 +56,20 @@ func (s *Script) Play(line string) (transcript []string, err error) {
 		w.after(d*ms, func() {})
 		w.run(func() bool { return w.now >= until })
 	case "until":
-		cond, err := s.condition(words[1:])
+		cond, err := s.parseCondition(words[1:])
 		if err != nil {
 			return nil, err
 		}
 		limit := w.now + 60_000*ms
 		w.run(func() bool { return cond() || w.now > limit })
 		if w.err == nil && !cond() {
-			return s.transcript, fmt.Errorf("the condition was not reached: %s (%s)", line, w.stuck())
+			return s.transcript, fmt.Errorf("the condition was not reached: %s (%s)", line, w.describeStall())
 		}
 	case "finish":
-		w.close()
-		w.run(w.over)
+		w.healAllFaults()
+		w.run(w.hasEnded)
 		if w.err == nil {
-			w.checks.end(w)
+			w.checks.checkEndOfRun(w)
 		}
 	default:
 		o, err := ParseOp(line)
@@ -122,19 +122,19 @@ func (s *Script) begin(args []string) error {
 		}
 	}
 	s.world = New(c)
-	s.world.Trace(func(format string, args ...any) { s.transcript = append(s.transcript, fmt.Sprintf(format, args...)) })
-	s.world.begin()
+	s.world.SetTracer(func(format string, args ...any) { s.transcript = append(s.transcript, fmt.Sprintf(format, args...)) })
+	s.world.startCluster()
 	return nil
 }
 
-func (s *Script) condition(words []string) (func() bool, error) {
+func (s *Script) parseCondition(words []string) (func() bool, error) {
 	w := s.world
 	last := words[len(words)-1]
 	n, _ := strconv.ParseInt(last, 10, 64)
 	round := func(x *node) bool { return x.up && x.ps != nil && x.ps.core.Round() >= n }
 	switch {
 	case len(words) == 2 && words[0] == "round":
-		return func() bool { return slices.ContainsFunc(w.roles("p"), round) }, nil
+		return func() bool { return slices.ContainsFunc(w.runningNodes("p"), round) }, nil
 	case len(words) == 3 && words[1] == "round":
 		return func() bool { return round(w.nodes[words[0]]) }, nil
 	case words[0] == "snapshot":
@@ -146,7 +146,7 @@ func (s *Script) condition(words []string) (func() bool, error) {
 	case words[0] == "recorded":
 		return func() bool { return w.records.asg.State == tidemill.JobFinished }, nil
 	case words[0] == "finished":
-		return w.over, nil
+		return w.hasEnded, nil
 	case words[0] == "torn":
 		return func() bool {
 			return slices.ContainsFunc(s.transcript, func(t string) bool { return strings.HasSuffix(t, "torn") })

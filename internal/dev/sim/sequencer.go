@@ -56,39 +56,39 @@ type sequencer struct {
 	sending   bool // true while the last event sent has not reached the trainer's state machine
 }
 
-// sequence starts a new sequencer, which merges the topic's partitions, for the effect trainercore.Sequence. The
+// startSequencer starts a new sequencer, which merges the topic's partitions, for the effect trainercore.Sequence. The
 // previous sequencer stops a little later, so the trainer may still get its results.
-func (t *trainerNode) sequence(core *trainercore.Core, e *trainercore.Effect) {
+func (t *trainerNode) startSequencer(core *trainercore.Core, e *trainercore.Effect) {
 	if old := t.seq; old != nil {
-		old.after(40*t.w.delay(), func() { old.stopped = true })
+		old.after(40*t.w.messageDelay(), func() { old.stopped = true })
 	}
 	a := core.Assignment()
 	t.seq = &sequencer{
-		t: t, core: core, number: e.Number, cfg: order.MergeOf(&a, e.Cut), rank: e.Next, read: e.Cut.Clone(), reading: make([]bool, len(e.Cut)),
+		t: t, core: core, number: e.Number, cfg: order.MergeConfigFor(&a, e.Cut), rank: e.Next, read: e.Cut.Clone(), reading: make([]bool, len(e.Cut)),
 	}
-	t.seq.poll()
+	t.seq.pollEndOffsets()
 }
 
-func (s *sequencer) runs() bool { return !s.stopped && s.t.core == s.core }
+func (s *sequencer) isRunning() bool { return !s.stopped && s.t.core == s.core }
 
 // after calls f after the delay d, if the sequencer is still running.
 func (s *sequencer) after(d int64, f func()) {
-	s.t.w.on(s.t.n, s.t.n.incarnation, d, func() {
-		if s.runs() {
+	s.t.w.runOnNode(s.t.n, s.t.n.incarnation, d, func() {
+		if s.isRunning() {
 			f()
 		}
 	})
 }
 
-// poll requests the topic's end offsets. It repeats the request periodically unless the job is bounded.
-func (s *sequencer) poll() {
+// pollEndOffsets requests the topic's end offsets. It repeats the request periodically unless the job is bounded.
+func (s *sequencer) pollEndOffsets() {
 	w := s.t.w
 	w.call(s.t.n, "log", "log", func(_ *node, answer func(any, error)) { answer(w.topicEnd(), nil) }, func(v any, err error) {
-		if !s.runs() {
+		if !s.isRunning() {
 			return
 		}
 		if err != nil || !s.cfg.Bounded {
-			s.after(watchEvery, s.poll)
+			s.after(watchEvery, s.pollEndOffsets)
 		}
 		if err != nil {
 			return
@@ -100,7 +100,7 @@ func (s *sequencer) poll() {
 		for p := range s.read {
 			s.fetch(p)
 		}
-		s.send()
+		s.reportToCore()
 	})
 }
 
@@ -112,7 +112,7 @@ func (s *sequencer) fetch(p int) {
 	}
 	piece := tidemill.Range{First: s.read[p], Next: min(end, s.read[p]+1+w.rng.Int64N(40))}
 	s.reading[p] = true
-	w.broker.read(s.t.n, w.topic[p], piece, s.runs, func(_ []uint64, err error) {
+	w.broker.read(s.t.n, w.topic[p], piece, s.isRunning, func(_ []uint64, err error) {
 		if err != nil {
 			s.t.post(s.core, trainercore.Event{Kind: trainercore.Stop, Final: tidemill.JobFailed, Reason: err.Error()})
 			return
@@ -127,7 +127,7 @@ func (s *sequencer) fetch(p int) {
 		s.read[p], s.reading[p] = piece.Next, false
 		release := func() {
 			s.merge.Release(p, piece.Next)
-			s.send()
+			s.reportToCore()
 		}
 		if p < len(s.cfg.Backlog) && piece.Next <= s.cfg.Backlog[p] {
 			release()
@@ -138,9 +138,9 @@ func (s *sequencer) fetch(p int) {
 	})
 }
 
-// send reports the next rows of the merged log, or any change of state, to the trainer's state machine. Until the merge
+// reportToCore reports the next rows of the merged log, or any change of state, to the trainer's state machine. Until the merge
 // has caught up with the topic, it reports no further rows as having waited for the linger time.
-func (s *sequencer) send() {
+func (s *sequencer) reportToCore() {
 	if s.sending {
 		return
 	}
@@ -157,13 +157,13 @@ func (s *sequencer) send() {
 		rank := s.rank
 		s.after(linger, func() {
 			s.due = max(s.due, rank)
-			s.send()
+			s.reportToCore()
 		})
 	}
 	s.sent, s.sending = ev, true
-	s.after(s.t.w.delay(), func() {
+	s.after(s.t.w.messageDelay(), func() {
 		s.t.step(&ev)
 		s.sending = false
-		s.send()
+		s.reportToCore()
 	})
 }

@@ -23,15 +23,15 @@ type servingNode struct {
 
 func newServingNode(w *World, n *node) *servingNode { return &servingNode{w: w, n: n} }
 
-// poll checks for a newer champion record and serves its version.
-func (s *servingNode) poll() {
+// pollChampion checks for a newer champion record and serves its version.
+func (s *servingNode) pollChampion() {
 	if s.busy {
 		return
 	}
 	s.busy = true
 	var rec *tidemill.Champion
-	s.w.do(s.n, func(ctx context.Context, b *blob.Bucket) error {
-		chain, err := registry.Champions(b, modelName)
+	s.w.accessStore(s.n, func(ctx context.Context, b *blob.Bucket) error {
+		chain, err := registry.ChampionChain(b, modelName)
 		if err == nil {
 			_, rec, err = registry.LastChampion(ctx, chain)
 		}
@@ -42,7 +42,7 @@ func (s *servingNode) poll() {
 			s.busy = false
 			return
 		}
-		s.w.do(s.n, func(ctx context.Context, b *blob.Bucket) error {
+		s.w.accessStore(s.n, func(ctx context.Context, b *blob.Bucket) error {
 			_, err := snapshot.ReadVersion(ctx, b, modelName, version)
 			return err
 		}, func(err error) {
@@ -51,7 +51,7 @@ func (s *servingNode) poll() {
 				s.core.Live(rec)
 				s.serves = version
 				s.w.tracef("%s serves version %d", s.n.name, s.serves)
-				s.w.checks.served(s.w, s.n, s.serves)
+				s.w.checks.checkServedVersion(s.w, s.n, s.serves)
 			}
 		})
 	})

@@ -32,7 +32,7 @@ func TestRandomSchedulesHoldTheInvariants(t *testing.T) {
 			if *onlySeed != 0 {
 				seed = *onlySeed
 			}
-			c := Random(seed, staleness, *perSchedule)
+			c := RandomConfig(seed, staleness, *perSchedule)
 			var trace func(string, ...any)
 			if *onlySeed != 0 {
 				trace = t.Logf
@@ -44,7 +44,7 @@ func TestRandomSchedulesHoldTheInvariants(t *testing.T) {
 			layers, collected = layers+w.checks.layers, collected+w.checks.collected
 			moved, based = moved+w.moved, based+w.based
 			resumed, widened, begun = resumed+w.checks.resumed, widened+w.checks.widened, begun+w.checks.begun
-			steps, cuts, published = steps+w.Steps(), cuts+w.Cuts(), published+len(w.checks.published)
+			steps, cuts, published = steps+w.Steps(), cuts+w.SnapshotCount(), published+len(w.checks.published)
 			for _, o := range c.Ops {
 				if o.At <= w.now {
 					done++
@@ -69,7 +69,7 @@ func TestRandomSchedulesHoldTheInvariants(t *testing.T) {
 // report fails the test with instructions to reproduce the failure, and with the shortest failing schedule found.
 func report(t *testing.T, c Config, staleness int, err error) {
 	t.Helper()
-	short := Shrink(c, err, 150)
+	short := ShrinkSchedule(c, err, 150)
 	var ops, transcript []string
 	for _, o := range short.Ops {
 		ops = append(ops, o.String())
@@ -89,9 +89,9 @@ func TestASeedReplaysExactly(t *testing.T) {
 	for _, seed := range testrun.SlowSize(t, []uint64{12}, []uint64{7, 12, 27, 31}) {
 		var first []string
 		for range testrun.Size(2, 3) {
-			w := New(Schedule(seed, *perSchedule))
+			w := New(MutationSchedule(seed, *perSchedule))
 			var lines []string
-			w.Trace(func(format string, args ...any) {
+			w.SetTracer(func(format string, args ...any) {
 				lines = append(lines, fmt.Sprintf("%d ", w.now)+fmt.Sprintf(format, args...))
 			})
 			_ = w.Run()

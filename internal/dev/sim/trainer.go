@@ -30,16 +30,16 @@ type trainerNode struct {
 	leaving map[string]bool
 
 	core       *trainercore.Core
-	seen       record // the job's record, as last delivered by the watch
-	rev        uint64 // revision of the record that this leader last wrote or took over
-	takingOver bool   // true while the lease is being confirmed before taking over the job
+	seen       assignmentRecord // the job's record, as last delivered by the watch
+	rev        uint64           // revision of the record that this leader last wrote or took over
+	takingOver bool             // true while the lease is being confirmed before taking over the job
 	queue      []func(done func())
 	busy       bool
 	// parts holds the written snapshot parts, by snapshot number and parameter server.
-	parts  map[int64]map[string]written
+	parts  map[int64]map[string]snapshotReply
 	parent int64
 	seq    *sequencer // most recent sequencer; nil if none was started
-	val    *validator
+	val    *simJudge
 	left   []*snapshot.Manifest // snapshots that this trainer has committed but not yet offered to the gate
 
 	collecting, collectMore bool
@@ -72,9 +72,9 @@ func (t *trainerNode) resign() {
 	t.takingOver = false
 }
 
-// watched receives the current members and the job's record. If this trainer leads and is not running the job yet, it
+// onWatchUpdate receives the current members and the job's record. If this trainer leads and is not running the job yet, it
 // takes the job over.
-func (t *trainerNode) watched(workers map[string]int, pss []string, leaving map[string]bool, rec record) {
+func (t *trainerNode) onWatchUpdate(workers map[string]int, pss []string, leaving map[string]bool, rec assignmentRecord) {
 	t.workers, t.pss, t.leaving = workers, pss, leaving
 	if rec.rev > t.seen.rev {
 		t.seen = rec
@@ -94,8 +94,8 @@ func (t *trainerNode) watched(workers map[string]int, pss []string, leaving map[
 		t.step(&trainercore.Event{Kind: trainercore.NotAssigned})
 		return
 	}
-	t.step(t.members()) // the real trainer also reports the members at every lease renewal
-	t.measure()
+	t.step(t.membersEvent()) // the real trainer also reports the members at every lease renewal
+	t.reportShardLoad()
 	t.wantDelta()
 }
 
@@ -118,13 +118,13 @@ func (t *trainerNode) takeOver() {
 			t.lead(rec)
 		case t.val == nil:
 			t.val = newValidator(t)
-			t.val.inherit()
-			t.val.finish()
+			t.val.offerFinalSnapshot()
+			t.val.endSnapshots()
 		}
 	})
 }
 
-func (t *trainerNode) members() *trainercore.Event {
+func (t *trainerNode) membersEvent() *trainercore.Event {
 	workers := map[string]int{}
 	for id, slots := range t.workers {
 		workers[id] = slots
@@ -133,24 +133,24 @@ func (t *trainerNode) members() *trainercore.Event {
 }
 
 // lead starts running the job as its leader.
-func (t *trainerNode) lead(rec record) {
+func (t *trainerNode) lead(rec assignmentRecord) {
 	a := rec.asg
 	t.rev = rec.rev
 	t.core = trainercore.New(trainercore.Config{
 		Staleness: t.w.cfg.Staleness, Batch: t.w.cfg.Batch, Window: 8 * t.w.cfg.Batch, Every: t.w.cfg.Every,
 		Partitions: t.w.cfg.Partitions, Shards: t.w.cfg.Shards, End: a.Spec.Train.End, Proofs: []int64{a.Proof},
 	})
-	t.parts = map[int64]map[string]written{}
+	t.parts = map[int64]map[string]snapshotReply{}
 	t.val = newValidator(t)
 	a.Leader = tidemill.Member{ID: t.n.id()}
 	a.Partitions, a.Shards, a.Origins = slices.Clone(a.Partitions), slices.Clone(a.Shards), slices.Clone(a.Origins)
 	t.step(&trainercore.Event{Kind: trainercore.Lead, Assignment: a})
-	t.step(t.members())
+	t.step(t.membersEvent())
 }
 
 // post sends an event to the given state machine, unless the trainer has replaced it in the meantime.
 func (t *trainerNode) post(core *trainercore.Core, ev trainercore.Event) {
-	t.w.on(t.n, t.n.incarnation, 0, func() {
+	t.w.runOnNode(t.n, t.n.incarnation, 0, func() {
 		if t.core == core {
 			t.step(&ev)
 		}
@@ -162,11 +162,11 @@ func (t *trainerNode) post(core *trainercore.Core, ev trainercore.Event) {
 func (t *trainerNode) enqueue(f func(done func())) {
 	t.queue = append(t.queue, f)
 	if !t.busy {
-		t.next()
+		t.runNextQueued()
 	}
 }
 
-func (t *trainerNode) next() {
+func (t *trainerNode) runNextQueued() {
 	if len(t.queue) == 0 {
 		t.busy = false
 		return
@@ -177,14 +177,14 @@ func (t *trainerNode) next() {
 	f(func() {
 		if t.core == core && !once {
 			once = true
-			t.next()
+			t.runNextQueued()
 		}
 	})
 }
 
-// store runs f on the object store. It retries f for as long as this trainer runs the job with the given state machine.
-func (t *trainerNode) store(core *trainercore.Core, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
-	t.w.retryStore(t.n, func() bool { return t.core == core }, t.w.do, f, func(err error) {
+// accessStore runs f on the object store. It retries f for as long as this trainer runs the job with the given state machine.
+func (t *trainerNode) accessStore(core *trainercore.Core, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
+	t.w.retryStore(t.n, func() bool { return t.core == core }, t.w.accessStore, f, func(err error) {
 		if t.core == core {
 			done(err)
 		}
@@ -200,29 +200,29 @@ func (t *trainerNode) step(ev *trainercore.Event) {
 		switch e.Kind {
 		case trainercore.AppendFence:
 			gen := core.Assignment().Generation
-			t.enqueue(func(done func()) { t.fence(core, gen, done) })
+			t.enqueue(func(done func()) { t.appendFenceRecord(core, gen, done) })
 		case trainercore.WriteAssignment:
-			t.enqueue(func(done func()) { t.assign(core, e.Assignment, done) })
+			t.enqueue(func(done func()) { t.writeAssignment(core, e.Assignment, done) })
 		case trainercore.Sequence:
-			t.sequence(core, &e)
+			t.startSequencer(core, &e)
 		case trainercore.Grant:
 			a := core.Assignment()
-			t.w.checks.granted(t.w, &a, &e)
-			t.grant(e.Member, wire.Grant{
+			t.w.checks.checkGrant(t.w, &a, &e)
+			t.sendGrant(e.Member, wire.Grant{
 				Generation: a.Generation, Partition: e.Partition, Epoch: a.Partitions[e.Partition].Epoch, Routes: a.Routes(), Run: e.Run, Next: e.Next,
 				Order: e.Order, Floor: e.Floor,
 			})
 		case trainercore.CopyShard, trainercore.SettleShard:
-			t.adopt(core, e)
+			t.requestShardMove(core, e)
 		case trainercore.TakeSnapshot:
-			t.parts[e.Number] = map[string]written{}
+			t.parts[e.Number] = map[string]snapshotReply{}
 			for _, id := range e.PS {
-				t.snapshot(core, id, e)
+				t.requestSnapshotPart(core, id, e)
 			}
 		case trainercore.TakeDelta:
-			t.delta(core, e)
+			t.takeDelta(core, e)
 		case trainercore.Commit:
-			m := t.manifest(core, &e)
+			m := t.buildManifest(core, &e)
 			t.enqueue(func(done func()) { t.commit(core, m, e.Order, done) })
 		case trainercore.Depose:
 			t.w.tracef("%s is deposed", t.n.id())
@@ -239,22 +239,22 @@ func (t *trainerNode) step(ev *trainercore.Event) {
 		// Training is over; the last candidates still wait for their decision.
 		t.core, t.queue, t.busy = nil, nil, false
 		if t.val != nil {
-			t.val.finish()
+			t.val.endSnapshots()
 		}
 	}
 }
 
-// fence appends a fence record to the chain of snapshots, so that a former leader cannot commit. It then tells the
+// appendFenceRecord appends a fence record to the chain of snapshots, so that a former leader cannot commit. It then tells the
 // trainer's state machine from which snapshot to restart.
-func (t *trainerNode) fence(core *trainercore.Core, generation uint64, done func()) {
+func (t *trainerNode) appendFenceRecord(core *trainercore.Core, generation uint64, done func()) {
 	var f snapshot.Manifest
 	var last *snapshot.Manifest
 	var chain *snapshot.Chain
-	t.store(core, func(ctx context.Context, b *blob.Bucket) (err error) {
-		if chain, err = snapshot.Snapshots(b, jobName); err != nil {
+	t.accessStore(core, func(ctx context.Context, b *blob.Bucket) (err error) {
+		if chain, err = snapshot.ManifestChain(b, jobName); err != nil {
 			return err
 		}
-		n, m, err := snapshot.Latest(ctx, chain)
+		n, m, err := snapshot.LatestRecordNumber(ctx, chain)
 		if err != nil {
 			return err
 		}
@@ -278,11 +278,11 @@ func (t *trainerNode) fence(core *trainercore.Core, generation uint64, done func
 			done()
 			return
 		}
-		t.store(core, func(ctx context.Context, b *blob.Bucket) error {
+		t.accessStore(core, func(ctx context.Context, b *blob.Bucket) error {
 			return snapshot.Commit(ctx, chain, &f)
 		}, func(err error) {
 			if errors.Is(err, tidemill.ErrExists) {
-				t.fence(core, f.Generation, done) // another trainer appended first, so read the last manifest again
+				t.appendFenceRecord(core, f.Generation, done) // another trainer appended first, so read the last manifest again
 				return
 			}
 			if errors.Is(err, tidemill.ErrCorrupt) { // the store has lost a record that was readable a moment ago
@@ -300,18 +300,18 @@ func (t *trainerNode) fence(core *trainercore.Core, generation uint64, done func
 				from.Snapshot, from.Cut, from.Lanes, from.Round, from.Examples = last.Number, last.Cut, last.Lanes, last.Round, last.Examples
 				t.parent = last.Number
 				if t.val != nil {
-					t.val.committed(last)
+					t.val.queueSnapshot(last)
 				}
 			}
 			t.post(core, trainercore.Event{Kind: trainercore.Recovered, Number: f.Number + 1, Assignment: from})
-			t.collect()
+			t.collectGarbage()
 			done()
 		})
 	})
 }
 
-// assign writes the job's record by compare-and-set.
-func (t *trainerNode) assign(core *trainercore.Core, a tidemill.Assignment, done func()) {
+// writeAssignment writes the job's record by compare-and-set.
+func (t *trainerNode) writeAssignment(core *trainercore.Core, a tidemill.Assignment, done func()) {
 	w := t.w
 	rev, term := t.rev, t.election.epoch
 	w.call(t.n, "kv", "kv", func(_ *node, answer func(any, error)) {
@@ -319,8 +319,8 @@ func (t *trainerNode) assign(core *trainercore.Core, a tidemill.Assignment, done
 			answer(nil, tidemill.ErrConflict)
 			return
 		}
-		w.checks.wrote(w, t.n.id(), term)
-		w.write(a)
+		w.checks.checkAssignmentWriter(w, t.n.id(), term)
+		w.storeAssignment(a)
 		answer(w.records.rev, nil)
 	}, func(v any, err error) {
 		if t.core != core {
@@ -341,23 +341,23 @@ func (t *trainerNode) assign(core *trainercore.Core, a tidemill.Assignment, done
 			}
 			done()
 		default:
-			w.on(t.n, t.n.incarnation, 20*ms, func() {
+			w.runOnNode(t.n, t.n.incarnation, 20*ms, func() {
 				if t.core == core {
-					t.assign(core, a, done)
+					t.writeAssignment(core, a, done)
 				}
 			})
 		}
 	})
 }
 
-// grant sends a grant over the link to a worker. If the grant is lost, the link breaks, and the worker rejoins over a
+// sendGrant sends a grant over the link to a worker. If the grant is lost, the link breaks, and the worker rejoins over a
 // new link.
-func (t *trainerNode) grant(member string, g wire.Grant) {
-	dst, incarnation := t.w.member(member)
+func (t *trainerNode) sendGrant(member string, g wire.Grant) {
+	dst, incarnation := t.w.lookupMember(member)
 	if dst == nil {
 		return
 	}
-	if !t.w.arrives(t.n.name, dst.name, "grant") {
+	if !t.w.messageArrives(t.n.name, dst.name, "grant") {
 		// A lost grant breaks the link. The worker reconnects only once, however many messages were in flight.
 		if dst.worker == nil {
 			return
@@ -367,24 +367,24 @@ func (t *trainerNode) grant(member string, g wire.Grant) {
 			return
 		}
 		l.relinks = true
-		t.w.on(dst, incarnation, rpcLimit/2, func() {
+		t.w.runOnNode(dst, incarnation, rpcLimit/2, func() {
 			l.relinks = false
 			if dst.worker != nil && dst.worker.loops[g.Partition] == l && l.joined {
-				dst.worker.report(g.Partition, l, true)
+				dst.worker.reportToTrainer(g.Partition, l, true)
 			}
 		})
 		return
 	}
-	t.w.on(dst, incarnation, t.w.delay(), func() {
+	t.w.runOnNode(dst, incarnation, t.w.messageDelay(), func() {
 		if dst.worker != nil {
-			dst.worker.granted(g)
+			dst.worker.onGrant(g)
 		}
 	})
 }
 
-// snapshot requests one parameter server's part of a snapshot. No rows beyond the snapshot's offsets are trained until
+// requestSnapshotPart requests one parameter server's part of a snapshot. No rows beyond the snapshot's offsets are trained until
 // all servers have captured their state, so a repeated request returns the same state.
-func (t *trainerNode) snapshot(core *trainercore.Core, id string, e trainercore.Effect) {
+func (t *trainerNode) requestSnapshotPart(core *trainercore.Core, id string, e trainercore.Effect) {
 	a := core.Assignment()
 	gen := a.Generation
 	ev := pscore.Event{Kind: pscore.Snapshot, Generation: gen, Routes: a.Routes(), Number: e.Number, Base: e.Base, Round: e.Round, Cut: e.Cut}
@@ -394,7 +394,7 @@ func (t *trainerNode) snapshot(core *trainercore.Core, id string, e trainercore.
 			answer(nil, tidemill.ErrUnavailable)
 			return
 		}
-		n.ps.snapshot(ev, e.Number, func() {
+		n.ps.captureShards(ev, e.Number, func() {
 			t.w.send(n, me, "snapshot", func(*node) {
 				t.post(core, trainercore.Event{Kind: trainercore.Marked, Number: e.Number, Member: id})
 			})
@@ -406,25 +406,25 @@ func (t *trainerNode) snapshot(core *trainercore.Core, id string, e trainercore.
 		switch {
 		case err == nil:
 			if parts := t.parts[e.Number]; parts != nil {
-				parts[id] = v.(written)
+				parts[id] = v.(snapshotReply)
 			}
 			t.post(core, trainercore.Event{Kind: trainercore.Written, Number: e.Number, Member: id})
 		case errors.Is(err, tidemill.ErrUnavailable) || errors.Is(err, tidemill.ErrNotReady):
-			t.w.on(t.n, t.n.incarnation, 20*ms, func() {
+			t.w.runOnNode(t.n, t.n.incarnation, 20*ms, func() {
 				if t.core == core && core.Assignment().Generation == gen && slices.Contains(t.pss, id) {
-					t.snapshot(core, id, e)
+					t.requestSnapshotPart(core, id, e)
 				}
 			})
 		default:
-			t.w.on(t.n, t.n.incarnation, leaseRenew, func() {
+			t.w.runOnNode(t.n, t.n.incarnation, leaseRenew, func() {
 				t.post(core, trainercore.Event{Kind: trainercore.Lost, Number: e.Number, Member: id})
 			})
 		}
 	})
 }
 
-// manifest builds a snapshot's manifest from the parts that were written for it.
-func (t *trainerNode) manifest(core *trainercore.Core, e *trainercore.Effect) *snapshot.Manifest {
+// buildManifest builds a snapshot's manifest from the parts that were written for it.
+func (t *trainerNode) buildManifest(core *trainercore.Core, e *trainercore.Effect) *snapshot.Manifest {
 	a := core.Assignment()
 	m := &snapshot.Manifest{
 		Format: snapshot.Format, Job: jobName, Model: modelName, Lineage: "only", Number: e.Number, Generation: a.Generation,
@@ -453,8 +453,8 @@ func (t *trainerNode) manifest(core *trainercore.Core, e *trainercore.Effect) *s
 func (t *trainerNode) commit(core *trainercore.Core, m *snapshot.Manifest, span order.Span, done func()) {
 	m.Parent = t.parent
 	taken := false
-	t.store(core, func(ctx context.Context, b *blob.Bucket) error {
-		chain, err := snapshot.Snapshots(b, jobName)
+	t.accessStore(core, func(ctx context.Context, b *blob.Bucket) error {
+		chain, err := snapshot.ManifestChain(b, jobName)
 		if err != nil {
 			return err
 		}
@@ -485,12 +485,12 @@ func (t *trainerNode) commit(core *trainercore.Core, m *snapshot.Manifest, span 
 		default:
 			t.parent = m.Number
 			if t.val != nil {
-				t.val.committed(m)
+				t.val.queueSnapshot(m)
 			} else {
 				t.left = append(t.left, m)
 			}
 			t.post(core, trainercore.Event{Kind: trainercore.Committed, Number: m.Number})
-			t.collect()
+			t.collectGarbage()
 		}
 	})
 }

@@ -20,10 +20,10 @@ type workerNode struct {
 	n     *node
 	asg   tidemill.Assignment
 	ends  []int64 // last received end offset of each log
-	loops map[int]*loop
+	loops map[int]*workerLoop
 }
 
-type loop struct {
+type workerLoop struct {
 	workercore.Core
 	epoch      uint64
 	generation uint64
@@ -52,19 +52,19 @@ type loop struct {
 }
 
 func newWorkerNode(w *World, n *node) *workerNode {
-	return &workerNode{w: w, n: n, loops: map[int]*loop{}}
+	return &workerNode{w: w, n: n, loops: map[int]*workerLoop{}}
 }
 
-// sorted returns the loops, ordered by partition.
-func (k *workerNode) sorted() []*loop {
-	var out []*loop
+// sortedLoops returns the loops, ordered by partition.
+func (k *workerNode) sortedLoops() []*workerLoop {
+	var out []*workerLoop
 	for _, p := range sortedKeys(k.loops) {
 		out = append(out, k.loops[p])
 	}
 	return out
 }
 
-func (k *workerNode) assigned(a tidemill.Assignment) {
+func (k *workerNode) onAssignment(a tidemill.Assignment) {
 	if a.Seq <= k.asg.Seq {
 		return
 	}
@@ -86,11 +86,11 @@ func (k *workerNode) assigned(a tidemill.Assignment) {
 		l := k.loops[p]
 		if l == nil || l.epoch != o.Epoch || l.generation != a.Generation || l.routes != a.Routes() {
 			pss := a.PSes()
-			l = &loop{
+			l = &workerLoop{
 				Core:  *workercore.New(workercore.Config{Partition: p, Staleness: k.w.cfg.Staleness, PS: len(pss), Overlap: true}),
 				epoch: o.Epoch, generation: a.Generation, routes: a.Routes(), pss: pss, end: -1,
 			}
-			parts := order.PartsOf(&a)
+			parts := order.NewPartMap(&a)
 			if l.source, l.first = parts.Partition(p), firstOfPart(&a, p); l.source < 0 {
 				l.lane = &lane{number: p, parts: parts}
 			} else if end := a.Origin(l.source).End; end != 0 {
@@ -99,15 +99,15 @@ func (k *workerNode) assigned(a tidemill.Assignment) {
 			k.loops[p] = l
 			k.step(p, l, &workercore.Event{Kind: workercore.Begin})
 		} else if l.joined && leader != a.Leader.ID {
-			k.report(p, l, true)
+			k.reportToTrainer(p, l, true)
 		}
 	}
 }
 
 // hasLogEnd reports whether the worker has received the end offset of the partition that a training loop reads. A loop
 // over merged partitions has no single end offset.
-func (k *workerNode) hasLogEnd(l *loop) bool {
-	return l.lane == nil && k.w.logOf(l.source) < len(k.ends)
+func (k *workerNode) hasLogEnd(l *workerLoop) bool {
+	return l.lane == nil && k.w.logIndex(l.source) < len(k.ends)
 }
 
 // setLogEnds records the current end offsets of the logs.
@@ -117,13 +117,13 @@ func (k *workerNode) setLogEnds(ends []int64) {
 	for _, p := range sortedKeys(k.loops) {
 		// Also report a partition whose end offset has just become known, even if it has no new rows: the trainer must
 		// learn that the partition has reached its end.
-		if l := k.loops[p]; l.joined && l.lane == nil && (k.offer(p, l) || k.w.logOf(l.source) >= before) {
-			k.report(p, l, false)
+		if l := k.loops[p]; l.joined && l.lane == nil && (k.extendOffer(p, l) || k.w.logIndex(l.source) >= before) {
+			k.reportToTrainer(p, l, false)
 		}
 	}
 }
 
-func (k *workerNode) step(p int, l *loop, ev *workercore.Event) {
+func (k *workerNode) step(p int, l *workerLoop, ev *workercore.Event) {
 	if k.loops[p] != l {
 		return
 	}
@@ -132,9 +132,9 @@ func (k *workerNode) step(p int, l *loop, ev *workercore.Event) {
 		case workercore.SendFence, workercore.SendPull, workercore.SendPush:
 			d := int64(0)
 			if e.Again {
-				d = 20*ms + k.w.delay()
+				d = 20*ms + k.w.messageDelay()
 			}
-			k.w.on(k.n, k.n.incarnation, d, func() { k.send(p, l, e) })
+			k.w.runOnNode(k.n, k.n.incarnation, d, func() { k.send(p, l, e) })
 		case workercore.Joined:
 			if !l.joined {
 				l.upTo = e.Next
@@ -143,12 +143,12 @@ func (k *workerNode) step(p int, l *loop, ev *workercore.Event) {
 				}
 			}
 			l.joined = true
-			k.w.checks.acked(k.w, l, p, e.Next)
-			k.report(p, l, true)
+			k.w.checks.checkAckedBatch(k.w, l, p, e.Next)
+			k.reportToTrainer(p, l, true)
 		case workercore.Compute:
 			l.written, l.pages = l.pages, nil
 			if l.written != nil {
-				l.written.add(k.w.earlier(l.lane, e.Batch.Range))
+				l.written.add(k.w.earlierRowsInRound(l.lane, e.Batch.Range))
 				l.pulled += l.written.add(l.rows)
 			}
 			first := e.Batch.Range.First
@@ -158,11 +158,11 @@ func (k *workerNode) step(p int, l *loop, ev *workercore.Event) {
 				l.grad = gradientOf(l.pulled, first, l.source)
 			}
 			l.pulled, l.pushed = 0, l.rows
-			k.w.on(k.n, k.n.incarnation, 100+k.w.delay()/4, func() { k.step(p, l, &workercore.Event{Kind: workercore.Computed}) })
+			k.w.runOnNode(k.n, k.n.incarnation, 100+k.w.messageDelay()/4, func() { k.step(p, l, &workercore.Event{Kind: workercore.Computed}) })
 		case workercore.Acked:
-			k.w.checks.acked(k.w, l, p, e.Next)
-			k.offer(p, l)
-			k.report(p, l, false)
+			k.w.checks.checkAckedBatch(k.w, l, p, e.Next)
+			k.extendOffer(p, l)
+			k.reportToTrainer(p, l, false)
 		case workercore.Torn:
 			k.w.tracef("%s finds partition %d torn", k.n.id(), p)
 			k.sendReport(p, l, wire.Report{Torn: true})
@@ -175,7 +175,7 @@ func (k *workerNode) step(p int, l *loop, ev *workercore.Event) {
 }
 
 // send sends one of the core's requests to a parameter server. Before a pull, it reads the batch's rows.
-func (k *workerNode) send(p int, l *loop, e workercore.Effect) {
+func (k *workerNode) send(p int, l *workerLoop, e workercore.Effect) {
 	if k.loops[p] != l {
 		return
 	}
@@ -184,7 +184,7 @@ func (k *workerNode) send(p int, l *loop, e workercore.Effect) {
 		if len(l.waiting) > 1 {
 			return // a read of these rows is already in flight
 		}
-		k.read(l, e.Batch.Range, func() bool { return k.loops[p] == l }, func(rows []uint64, err error) {
+		k.readBatch(l, e.Batch.Range, func() bool { return k.loops[p] == l }, func(rows []uint64, err error) {
 			if err != nil {
 				k.step(p, l, &workercore.Event{Kind: workercore.Pulled, PS: e.PS, Err: err})
 				return
@@ -214,7 +214,7 @@ func (k *workerNode) send(p int, l *loop, e workercore.Effect) {
 		hdr.Floor, hdr.Examples = e.Batch.Range.First, e.Batch.Range.Next-e.Batch.Range.First
 		hdr.Payload = gradient{slices.Clone(l.pushed), l.grad, l.generation, l.written}
 	}
-	if !k.n.alive() {
+	if !k.n.holdsLease() {
 		k.step(p, l, &workercore.Event{Kind: kind, PS: e.PS, Err: fmt.Errorf("the session lease is lost: %w", tidemill.ErrFenced)})
 		return
 	}
@@ -227,7 +227,7 @@ func (k *workerNode) send(p int, l *loop, e workercore.Effect) {
 	}, func(v any, err error) {
 		ev := workercore.Event{Kind: kind, PS: e.PS, Err: err}
 		switch x := v.(type) {
-		case wire.Held:
+		case wire.PartitionProgress:
 			ev.Held = x
 		case pullReply:
 			l.pulled += x.sum
@@ -242,8 +242,8 @@ func (k *workerNode) send(p int, l *loop, e workercore.Effect) {
 	})
 }
 
-// granted handles a grant, the trainer's permission to train certain batches.
-func (k *workerNode) granted(g wire.Grant) {
+// onGrant handles a grant, the trainer's permission to train certain batches.
+func (k *workerNode) onGrant(g wire.Grant) {
 	l := k.loops[g.Partition]
 	if l == nil || l.generation != g.Generation || l.epoch != g.Epoch || l.routes != g.Routes || !l.joined {
 		return
@@ -262,9 +262,9 @@ func (k *workerNode) granted(g wire.Grant) {
 		}
 		l.offers = l.offers[1:]
 	}
-	fresh := k.offer(g.Partition, l)
+	fresh := k.extendOffer(g.Partition, l)
 	if g.Run.Count == 0 || fresh {
-		k.report(g.Partition, l, false)
+		k.reportToTrainer(g.Partition, l, false)
 	}
 	if g.Run.Count == 0 {
 		return
@@ -281,9 +281,9 @@ func (k *workerNode) granted(g wire.Grant) {
 // linger is how long a partial batch at the log's end waits for more rows.
 const linger = 50 * ms
 
-// offer adds the newly readable rows to the batches that the worker offers to train. It reports whether there is a
+// extendOffer adds the newly readable rows to the batches that the worker offers to train. It reports whether there is a
 // change to report to the trainer.
-func (k *workerNode) offer(p int, l *loop) (fresh bool) {
+func (k *workerNode) extendOffer(p int, l *workerLoop) (fresh bool) {
 	if !l.welcome || !k.hasLogEnd(l) {
 		return false
 	}
@@ -292,7 +292,7 @@ func (k *workerNode) offer(p int, l *loop) (fresh bool) {
 		l.offers = append(l.offers, f)
 		l.upTo = f.First + f.Step*f.Count
 	}
-	end := k.ends[k.w.logOf(l.source)]
+	end := k.ends[k.w.logIndex(l.source)]
 	bounded := l.end >= 0
 	if bounded {
 		end = min(end, l.end)
@@ -310,9 +310,9 @@ func (k *workerNode) offer(p int, l *loop) (fresh bool) {
 	case l.pending == 0:
 		l.pending = k.w.now
 		fresh = true
-		k.w.on(k.n, k.n.incarnation, linger, func() {
-			if k.loops[p] == l && k.offer(p, l) {
-				k.report(p, l, false)
+		k.w.runOnNode(k.n, k.n.incarnation, linger, func() {
+			if k.loops[p] == l && k.extendOffer(p, l) {
+				k.reportToTrainer(p, l, false)
 			}
 		})
 	case k.w.now-l.pending >= linger:
@@ -322,8 +322,8 @@ func (k *workerNode) offer(p int, l *loop) (fresh bool) {
 	return fresh
 }
 
-// report sends the leading trainer a partition's position, and all batches that the worker offers to train.
-func (k *workerNode) report(p int, l *loop, joined bool) {
+// reportToTrainer sends the leading trainer a partition's position, and all batches that the worker offers to train.
+func (k *workerNode) reportToTrainer(p int, l *workerLoop, joined bool) {
 	k.sendReport(p, l, wire.Report{
 		Joined: joined, Next: l.Next(), Acked: l.Next(), Offers: slices.Clone(l.offers), AtEnd: l.welcome && k.hasLogEnd(l), End: l.upTo,
 	})
@@ -331,7 +331,7 @@ func (k *workerNode) report(p int, l *loop, joined bool) {
 
 // sendReport sends a report over the link to the leader. If the link breaks, the full state is sent again over the next
 // link.
-func (k *workerNode) sendReport(p int, l *loop, r wire.Report) {
+func (k *workerNode) sendReport(p int, l *workerLoop, r wire.Report) {
 	r.Partition, r.Generation, r.Epoch, r.Routes = p, l.generation, l.epoch, l.routes
 	k.w.call(k.n, k.asg.Leader.ID, "report", func(n *node, answer func(any, error)) {
 		if n.trainer == nil || n.trainer.core == nil {
@@ -349,14 +349,14 @@ func (k *workerNode) sendReport(p int, l *loop, r wire.Report) {
 			return
 		}
 		l.relinks = l.relinks || !last
-		k.w.on(k.n, k.n.incarnation, 20*ms, func() {
+		k.w.runOnNode(k.n, k.n.incarnation, 20*ms, func() {
 			switch {
 			case k.loops[p] != l:
 			case last:
 				k.sendReport(p, l, r)
 			case l.joined:
 				l.relinks = false
-				k.report(p, l, true)
+				k.reportToTrainer(p, l, true)
 			}
 		})
 	})

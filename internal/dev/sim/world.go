@@ -58,12 +58,12 @@ type World struct {
 	topic   []int             // log number of each partition of the job's topic
 	added   []tidemill.Origin // the partitions that the topic has gained
 	broker  *broker
-	kv      *kv
+	kv      *leaseStore
 	disk    *disk
 	net     network
-	checks  checks
+	checks  invariants
 	clients clients
-	records record // the assignment record
+	records assignmentRecord // the assignment record
 	nodes   map[string]*node
 	names   []string
 	closing bool // true once the schedule has ended and all faults are permanently healed
@@ -73,7 +73,7 @@ type World struct {
 	based   int    // number of moved shards whose next snapshot can still be incremental
 	drained int    // number of nodes that left gracefully after handing over all their work
 	late    int    // number of nodes that left gracefully while they still owned work
-	final   *entry
+	final   *committedSnapshot
 	// processes holds the functions that stop any code still waiting for the store.
 	processes []func()
 	err       error
@@ -99,9 +99,9 @@ func (e *events) Pop() any {
 	return x
 }
 
-// record is the assignment record in the lease store. It is updated by compare-and-set on its revision. Revision 0
+// assignmentRecord is the assignment record in the lease store. It is updated by compare-and-set on its revision. Revision 0
 // means that no job has been submitted yet.
-type record struct {
+type assignmentRecord struct {
 	rev uint64
 	asg tidemill.Assignment
 }
@@ -128,14 +128,14 @@ type node struct {
 // id returns the member id of the node's current incarnation. A restarted process is a new member.
 func (n *node) id() string { return fmt.Sprintf("%s.%d", n.name, n.incarnation) }
 
-// clock returns the time on the node's own clock.
-func (n *node) clock(w *World) int64 { return w.now + n.offset }
+// localTime returns the time on the node's own clock.
+func (n *node) localTime(w *World) int64 { return w.now + n.offset }
 
-// alive reports whether the node still holds its session lease according to its own clock.
-func (n *node) alive() bool { return n.session != nil && n.session.valid() }
+// holdsLease reports whether the node still holds its session lease according to its own clock.
+func (n *node) holdsLease() bool { return n.session != nil && n.session.valid() }
 
-// member returns the node and the incarnation that a member id refers to.
-func (w *World) member(id string) (n *node, incarnation int) {
+// lookupMember returns the node and the incarnation that a member id refers to.
+func (w *World) lookupMember(id string) (n *node, incarnation int) {
 	name, inc, ok := strings.Cut(id, ".")
 	n = w.nodes[name]
 	if !ok && n != nil {
@@ -170,36 +170,36 @@ func New(cfg Config) *World {
 		if !cfg.Exactly && n > 0 {
 			n = cfg.Rows/2 + w.rng.IntN(cfg.Rows+1)
 		}
-		w.log, w.topic = append(w.log, w.draw(n)), append(w.topic, p)
+		w.log, w.topic = append(w.log, w.generateRows(n)), append(w.topic, p)
 	}
 	w.broker, w.kv, w.disk = newBroker(w), newKV(w), newDisk(w)
 	w.net = network{cuts: map[link]int{}}
 	w.checks = newChecks(w)
 	add := func(role string, n int) {
 		for i := range n {
-			w.add(role, fmt.Sprintf("%s%d", role, i+1))
+			w.addNode(role, fmt.Sprintf("%s%d", role, i+1))
 		}
 	}
 	for _, s := range services {
-		w.add(s, s)
+		w.addNode(s, s)
 	}
 	add("w", cfg.Workers)
 	add("p", cfg.PS)
 	add("t", cfg.Trainers)
 	add("s", cfg.Servings)
-	w.add("c", "client")
+	w.addNode("c", "client")
 	return w
 }
 
-func (w *World) add(role, name string) *node {
+func (w *World) addNode(role, name string) *node {
 	n := &node{name: name, role: role}
 	w.nodes[name] = n
 	w.names = append(w.names, name)
 	return n
 }
 
-// draw generates n rows. Each row is an id, and small ids are more frequent.
-func (w *World) draw(n int) []uint64 {
+// generateRows generates n rows. Each row is an id, and small ids are more frequent.
+func (w *World) generateRows(n int) []uint64 {
 	rows := make([]uint64, n)
 	for i := range rows {
 		rows[i] = uint64(w.rng.ExpFloat64() * 20)
@@ -207,8 +207,8 @@ func (w *World) draw(n int) []uint64 {
 	return rows
 }
 
-// Trace sets a function that receives a line for each notable event.
-func (w *World) Trace(f func(format string, args ...any)) { w.trace = f }
+// SetTracer sets a function that receives a line for each notable event.
+func (w *World) SetTracer(f func(format string, args ...any)) { w.trace = f }
 
 // tracef adds a line to the trace.
 func (w *World) tracef(format string, args ...any) { w.trace(format, args...) }
@@ -227,14 +227,14 @@ func (w *World) Final() (uint64, bool) {
 	return sum, true
 }
 
-// Cuts returns the number of committed snapshot manifests.
-func (w *World) Cuts() int { return w.checks.manifests }
+// SnapshotCount returns the number of committed snapshot manifests.
+func (w *World) SnapshotCount() int { return w.checks.manifests }
 
 // Steps returns how many events were simulated.
 func (w *World) Steps() int { return w.steps }
 
-// begin starts every node and plans the schedule.
-func (w *World) begin() {
+// startCluster starts every node and plans the schedule.
+func (w *World) startCluster() {
 	for _, name := range w.names {
 		n := w.nodes[name]
 		d := int64(0)
@@ -254,20 +254,20 @@ func (w *World) begin() {
 		end = max(end, op.At+op.For)
 	}
 	if !w.cfg.Steady {
-		w.after(end+ms, w.close)
+		w.after(end+ms, w.healAllFaults)
 	}
-	w.watch()
+	w.notifyWatchers()
 }
 
 // Run simulates until the job has finished, an invariant is violated, or the step limit is reached.
 func (w *World) Run() error {
-	w.begin()
-	w.run(w.over)
-	if w.err == nil && !w.over() {
-		return w.fail("the simulation has stalled (%s)", w.stuck())
+	w.startCluster()
+	w.run(w.hasEnded)
+	if w.err == nil && !w.hasEnded() {
+		return w.fail("the simulation has stalled (%s)", w.describeStall())
 	}
 	if w.err == nil {
-		w.checks.end(w)
+		w.checks.checkEndOfRun(w)
 	}
 	return w.err
 }
@@ -276,7 +276,7 @@ func (w *World) Run() error {
 func (w *World) run(done func() bool) {
 	for w.err == nil && len(w.queue) > 0 && !done() {
 		if w.steps++; w.steps > w.cfg.MaxSteps {
-			_ = w.fail("the job did not finish in %d steps (state %s)", w.cfg.MaxSteps, w.stuck())
+			_ = w.fail("the job did not finish in %d steps (state %s)", w.cfg.MaxSteps, w.describeStall())
 			return
 		}
 		e := heap.Pop(&w.queue).(event)
@@ -285,8 +285,8 @@ func (w *World) run(done func() bool) {
 	}
 }
 
-// close heals all faults, so that the job can finish.
-func (w *World) close() {
+// healAllFaults heals all faults, so that the job can finish.
+func (w *World) healAllFaults() {
 	w.closing, w.closed, w.checks.healedGeneration = true, w.now, w.records.asg.Generation
 	w.tracef("all faults are healed")
 	w.net.cuts = map[link]int{}
@@ -296,7 +296,7 @@ func (w *World) close() {
 		n.slow = 0
 		if n.pausedUntil > w.now {
 			n.pausedUntil = w.now
-			w.wake(n)
+			w.resumeNode(n)
 		}
 		if !n.gone {
 			w.start(n)
@@ -305,7 +305,7 @@ func (w *World) close() {
 	w.clients.finish(w)
 }
 
-func (w *World) stuck() string {
+func (w *World) describeStall() string {
 	s := fmt.Sprintf("state %s, generation %d, snapshot %d, cut %v", w.records.asg.State, w.records.asg.Generation, w.records.asg.Snapshot, w.records.asg.Cut)
 	for _, name := range w.names {
 		n := w.nodes[name]
@@ -315,7 +315,7 @@ func (w *World) stuck() string {
 		case n.trainer != nil && n.trainer.core != nil:
 			s += " " + n.id() + "(" + n.trainer.core.String() + ")"
 		case n.worker != nil:
-			for _, l := range n.worker.sorted() {
+			for _, l := range n.worker.sortedLoops() {
 				s += fmt.Sprintf(" %s(%s)", n.id(), l.String())
 			}
 		case n.ps != nil:
@@ -326,17 +326,17 @@ func (w *World) stuck() string {
 	return s
 }
 
-// over reports whether the run has ended. It flags a failed job as a violation, unless acknowledged data was lost.
-func (w *World) over() bool {
+// hasEnded reports whether the run has ended. It flags a failed job as a violation, unless acknowledged data was lost.
+func (w *World) hasEnded() bool {
 	// If acknowledged data was lost, the job may wait for it forever, so end the run after a timeout.
-	if w.lied() && w.closing && w.now > w.closed+10*leaseTTL {
+	if w.lostDurableData() && w.closing && w.now > w.closed+10*leaseTTL {
 		return true
 	}
 	switch w.records.asg.State {
 	case tidemill.JobFinished:
-		return w.final != nil || w.checks.final(w)
+		return w.final != nil || w.checks.recordFinalSnapshot(w)
 	case tidemill.JobFailed:
-		if !w.lied() {
+		if !w.lostDurableData() {
 			_ = w.fail("the job failed: %s", w.records.asg.Reason)
 		}
 		return true
@@ -344,8 +344,8 @@ func (w *World) over() bool {
 	return false
 }
 
-// lied reports whether any data that was acknowledged as durable has been lost.
-func (w *World) lied() bool { return w.disk.lied || w.broker.lied }
+// lostDurableData reports whether any data that was acknowledged as durable has been lost.
+func (w *World) lostDurableData() bool { return w.disk.lied || w.broker.lied }
 
 // fail ends the run with an invariant violation.
 func (w *World) fail(format string, args ...any) error {
@@ -360,9 +360,9 @@ func (w *World) after(d int64, f func()) {
 	heap.Push(&w.queue, event{w.now + max(0, d), w.seq, f})
 }
 
-// on runs f on the given incarnation of a node after the delay d. f is dropped if the node has crashed by then, and
+// runOnNode runs f on the given incarnation of a node after the delay d. f is dropped if the node has crashed by then, and
 // deferred while the node is paused.
-func (w *World) on(n *node, incarnation int, d int64, f func()) {
+func (w *World) runOnNode(n *node, incarnation int, d int64, f func()) {
 	if n.slow > 1 {
 		d *= n.slow
 	}
@@ -396,7 +396,7 @@ func (w *World) start(n *node) {
 	case "s":
 		n.serving = newServingNode(w, n)
 	case "store":
-		w.disk.restarted()
+		w.disk.onRestart()
 	}
 }
 
@@ -411,17 +411,17 @@ func (w *World) crash(n *node) {
 	n.session, n.worker, n.ps, n.trainer, n.serving = nil, nil, nil, nil, nil
 	switch n.role {
 	case "kv":
-		w.kv.crashed()
+		w.kv.discardLeases()
 	case "log":
-		w.broker.crashed()
+		w.broker.simulatePowerCut()
 	case "store":
-		w.disk.crashed()
+		w.disk.simulatePowerCut()
 	}
 }
 
-// wake resumes a paused node. Its queued events run in random order, because many threads wake up at once in a real
+// resumeNode resumes a paused node. Its queued events run in random order, because many threads wake up at once in a real
 // process.
-func (w *World) wake(n *node) {
+func (w *World) resumeNode(n *node) {
 	if n.pausedUntil > w.now {
 		return // the node was paused again in the meantime
 	}
@@ -463,8 +463,8 @@ func (w *World) runSession(n *node) {
 	s.acquire()
 }
 
-// roles returns the running nodes of a role, in the order in which they were added.
-func (w *World) roles(role string) []*node {
+// runningNodes returns the running nodes of a role, in the order in which they were added.
+func (w *World) runningNodes(role string) []*node {
 	var out []*node
 	for _, name := range w.names {
 		if n := w.nodes[name]; n.role == role && n.up {
@@ -474,8 +474,8 @@ func (w *World) roles(role string) []*node {
 	return out
 }
 
-// delay returns the transit time of a message.
-func (w *World) delay() int64 {
+// messageDelay returns the transit time of a message.
+func (w *World) messageDelay() int64 {
 	if w.cfg.Steady {
 		return ms
 	}

@@ -2,8 +2,8 @@ package testrun
 
 import "runtime"
 
-// Allocated returns the number of bytes that the process allocates while f runs.
-func Allocated(f func()) int {
+// AllocatedBytes returns the number of bytes that the process allocates while f runs.
+func AllocatedBytes(f func()) int {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	f()

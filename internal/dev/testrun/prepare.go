@@ -15,12 +15,12 @@ const (
 	gcPercent = 400
 )
 
-// Prepare makes the tests of this process cheaper. Call it first in TestMain. It puts the files of t.TempDir in memory,
+// ReduceTestCost makes the tests of this process cheaper. Call it first in TestMain. It puts the files of t.TempDir in memory,
 // where fsync costs nothing, runs more parallel tests at once, and collects garbage less often.
 //
 // GOTMPDIR, -parallel and GOGC take precedence. The long run keeps the real disk and Go's defaults.
-func Prepare() {
-	if Long() {
+func ReduceTestCost() {
+	if IsLong() {
 		return
 	}
 	if dir := memoryDir(); dir != "" && os.Getenv("GOTMPDIR") == "" {

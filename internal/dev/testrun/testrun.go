@@ -18,13 +18,13 @@ import (
 	"testing"
 )
 
-// Long reports whether this is the long run.
-func Long() bool { return os.Getenv("TIDEMILL_TEST_LONG") == "1" }
+// IsLong reports whether this is the long run.
+func IsLong() bool { return os.Getenv("TIDEMILL_TEST_LONG") == "1" }
 
 // OnlyLong skips a test in the default run. why is the reason that the test is slow.
 func OnlyLong(t testing.TB, why string) {
 	t.Helper()
-	if !Long() {
+	if !IsLong() {
 		t.Skip(why + "; TIDEMILL_TEST_LONG=1 runs it")
 	}
 }
@@ -36,11 +36,11 @@ const SlowAttribute = "slow"
 // inSlowTier marks t with SlowAttribute, and reports whether this run includes the slow tier.
 func inSlowTier(t testing.TB) bool {
 	t.Attr(SlowAttribute, "TIDEMILL_TEST_SLOW=1")
-	return Long() || os.Getenv("TIDEMILL_TEST_SLOW") == "1"
+	return IsLong() || os.Getenv("TIDEMILL_TEST_SLOW") == "1"
 }
 
-// Slow skips a test unless the run includes the slow tier. why is the reason that the test is slow.
-func Slow(t testing.TB, why string) {
+// SkipUnlessSlow skips a test unless the run includes the slow tier. why is the reason that the test is slow.
+func SkipUnlessSlow(t testing.TB, why string) {
 	t.Helper()
 	if !inSlowTier(t) {
 		t.Skip(why + "; TIDEMILL_TEST_SLOW=1 runs it")
@@ -57,7 +57,7 @@ func SlowSize[T any](t testing.TB, short, slow T) T {
 
 // Size returns long in the long run, and short otherwise.
 func Size[T any](short, long T) T {
-	if Long() {
+	if IsLong() {
 		return long
 	}
 	return short
@@ -82,7 +82,7 @@ func Seed(t testing.TB) uint64 {
 // flags take precedence. t must not be parallel, because the flags are global to the process.
 func FewChecks(t *testing.T, n int) {
 	t.Helper()
-	if Long() {
+	if IsLong() {
 		return
 	}
 	for name, value := range map[string]string{"rapid.checks": strconv.Itoa(n), "rapid.seed": strconv.FormatUint(Seed(t), 10)} {

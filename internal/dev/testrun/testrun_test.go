@@ -27,7 +27,7 @@ func TestSlow(t *testing.T) {
 		t.Setenv("TIDEMILL_TEST_SLOW", c.slow)
 		ran := false
 		t.Run("", func(t *testing.T) {
-			Slow(t, "an example")
+			SkipUnlessSlow(t, "an example")
 			ran = true
 		})
 		if ran != c.runs {

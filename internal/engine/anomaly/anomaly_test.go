@@ -32,7 +32,7 @@ const (
 type trainer struct {
 	m       *Model
 	step    *Stepper
-	learned engine.Learned
+	learned engine.LearnedState
 	tables  []map[uint64][]float32
 	most    int // number of rows at which a table is full; 0 for no limit
 }
@@ -128,7 +128,7 @@ func (r *trainer) train(t testing.TB, rows []login) (alerts int) {
 				if r.tables[table][id] == nil {
 					r.tables[table][id] = make([]float32, dim)
 				}
-				engine.Fading{}.Apply(r.tables[table][id], nil, grads[k*dim:][:dim], 1)
+				engine.DecayingCountRule{}.Apply(r.tables[table][id], nil, grads[k*dim:][:dim], 1)
 			}
 		}
 		if err := r.learned.Merge(result.Delta); err != nil {
@@ -238,7 +238,7 @@ func TestClock(t *testing.T) {
 		"without a time":         {memory, 5000, engine.NoTime, 0.05},
 		"by rows":                {tidemill.HalfLife{Rows: 20_000}, 5000, 900 * day, 0.25},
 	} {
-		next, halvings := clock{event: 100 * day}.after(c.memory, c.rows, c.event)
+		next, halvings := decayClock{event: 100 * day}.after(c.memory, c.rows, c.event)
 		if math.Abs(halvings-c.want) > 1e-12 || math.Abs(float64(next.tick)+next.rest-c.want*engine.TicksPerHalving) > 1e-9 {
 			t.Errorf("%s: %v halvings and %+v, want %v", name, halvings, next, c.want)
 		}
@@ -255,10 +255,10 @@ func TestFadingEqualsFadingAtEveryTick(t *testing.T) {
 			tick += passed
 			grad := []float32{0, 0, 0, n}
 			engine.SetTick(grad, tick)
-			engine.Fading{}.Apply(row, nil, grad, 1)
+			engine.DecayingCountRule{}.Apply(row, nil, grad, 1)
 			want = want*math.Exp2(-float64(passed)/engine.TicksPerHalving) + float64(n)
 		}
-		if got := engine.CountAt(row, tick+engine.TicksPerHalving); math.Abs(got-want/2) > 1e-10*want {
+		if got := engine.DecayedCountAt(row, tick+engine.TicksPerHalving); math.Abs(got-want/2) > 1e-10*want {
 			t.Fatalf("the count is %v, want %v", got, want/2)
 		}
 	})

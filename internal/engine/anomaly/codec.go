@@ -99,30 +99,30 @@ func decodeDelta(m *Model, data []byte) (*delta, error) {
 	return d, nil
 }
 
-// AppendBinary implements engine.Learned.
+// AppendBinary implements engine.LearnedState.
 func (s *state) AppendBinary(dst []byte) ([]byte, error) {
 	dst = append(slices.Grow(dst, s.size()), stateFormat)
 	for _, n := range []int64{s.tick, s.event, s.span, s.seen, int64(s.last)} {
 		dst = order.AppendUint64(dst, uint64(n))
 	}
 	dst = appendFloats(dst, s.rest, s.total, s.weight, s.squares, s.slope)
-	for _, list := range s.lists() {
+	for _, list := range s.floatSlices() {
 		dst = appendFloats(dst, list...)
 	}
 	return dst, nil
 }
 
-// AppendPublic implements engine.Learned. Steppers need nearly all of the state.
+// AppendPublic implements engine.LearnedState. Steppers need nearly all of the state.
 func (s *state) AppendPublic(dst []byte) ([]byte, error) { return s.AppendBinary(dst) }
 
-func (s *state) lists() [5][]float64 {
+func (s *state) floatSlices() [5][]float64 {
 	return [...][]float64{s.novel, s.byStep, s.shapes, s.block[:], s.above[:]}
 }
 
 // size returns the length of the encoded state.
 func (s *state) size() int {
 	n := 1 + 10*8
-	for _, list := range s.lists() {
+	for _, list := range s.floatSlices() {
 		n += 8 * len(list)
 	}
 	return n
@@ -141,7 +141,7 @@ func (s *state) decode(data []byte) error {
 	var sums [5]float64
 	data = readFloats(sums[:], data[1+8*len(whole):])
 	s.rest, s.total, s.weight, s.squares, s.slope = sums[0], sums[1], sums[2], sums[3], sums[4]
-	for _, list := range s.lists() {
+	for _, list := range s.floatSlices() {
 		data = readFloats(list, data)
 	}
 	if data == nil || !validTime(s.event) || min(s.tick, s.span, s.seen, whole[4]) < 0 || max(s.tick, s.span, s.seen) > maxTime || whole[4] >= bins || s.rest >= 1 {

@@ -47,7 +47,7 @@ type input struct {
 	cycle    int64          // for a part of the event time, the milliseconds after which it repeats; otherwise 0
 	first    int            // index of its first part
 	parts    int
-	opening  []byte // the result of openingOf
+	opening  []byte // the result of reasonJSONPrefix
 }
 
 // part is a category, or a number on one grid.
@@ -58,7 +58,7 @@ type part struct {
 	salt         uint64
 }
 
-// Model is a compiled job without a label. It implements engine.Learner.
+// Model is a compiled job without a label. It implements engine.StatefulModel.
 type Model struct {
 	spec    *tidemill.Spec
 	profile string
@@ -88,7 +88,7 @@ func Compile(s *tidemill.Spec, shape engine.Shape, profile string) (*Model, erro
 		m.keys = append(m.keys, f)
 		m.noKey = append(m.noKey, feature.NullID(shape.FieldNames[f]))
 	}
-	m.deal(s.Seed)
+	m.chooseViews(s.Seed)
 	m.ends = []int{len(m.parts), len(m.parts) + len(m.views)/m.depth*(m.depth-1)}
 	if m.keyed() {
 		m.ends = append(m.ends, m.ends[viewTable]+1, m.ends[viewTable]+1+len(m.parts))
@@ -109,7 +109,7 @@ func (m *Model) add(in input) {
 			in.halfHour[feature.PartID(in.Name, n)] = n
 		}
 	}
-	in.first, in.opening = len(m.parts), openingOf(&in.FeatureSpec)
+	in.first, in.opening = len(m.parts), reasonJSONPrefix(&in.FeatureSpec)
 	if in.number >= 0 || in.halfHour != nil {
 		for _, g := range grids {
 			m.parts = append(m.parts, part{width: g.width, shift: g.shift, prior: float64(g.width) / feature.Steps})
@@ -124,8 +124,8 @@ func (m *Model) add(in input) {
 	m.inputs = append(m.inputs, in)
 }
 
-// deal chooses the views. Features are dealt from a shuffled deck, so that all are used equally often.
-func (m *Model) deal(seed uint64) {
+// chooseViews chooses the views. Features are dealt from a shuffled deck, so that all are used equally often.
+func (m *Model) chooseViews(seed uint64) {
 	draws := tidemill.Mix(seed)
 	draw := func(n int) int {
 		draws++
@@ -192,20 +192,20 @@ func (m *Model) Profile() string { return m.profile }
 // NewStepper implements engine.Model.
 func (m *Model) NewStepper() engine.Stepper { return newStepper(m) }
 
-// NewLearned implements engine.Learner.
-func (m *Model) NewLearned() engine.Learned { return newState(m) }
+// NewLearned implements engine.StatefulModel.
+func (m *Model) NewLearned() engine.LearnedState { return newState(m) }
 
-// LoadLearned implements engine.Learner.
-func (m *Model) LoadLearned(data []byte) (engine.Learned, error) {
+// LoadLearned implements engine.StatefulModel.
+func (m *Model) LoadLearned(data []byte) (engine.LearnedState, error) {
 	s := newState(m)
 	return s, s.decode(data)
 }
 
-// TableRule implements engine.Learner.
-func (m *Model) TableRule(int) optim.Rule { return engine.Fading{} }
+// TableRule implements engine.StatefulModel.
+func (m *Model) TableRule(int) optim.Rule { return engine.DecayingCountRule{} }
 
-// TensorRule implements engine.Learner. The model has no tensors.
-func (m *Model) TensorRule(int) optim.Rule { return engine.Fading{} }
+// TensorRule implements engine.StatefulModel. The model has no tensors.
+func (m *Model) TensorRule(int) optim.Rule { return engine.DecayingCountRule{} }
 
-// ConvertRow implements engine.Learner.
+// ConvertRow implements engine.StatefulModel.
 func (m *Model) ConvertRow(_ int, dst, src []float32) { copy(dst, src) }

@@ -54,14 +54,14 @@ func CauseOf(s *tidemill.Spec, reason int) (c Cause, ok bool) {
 }
 
 func causeOf(f *tidemill.FeatureSpec, k Kind) Cause {
-	return Cause{Column: ColumnOf(f), Part: f.Part, Reason: k.String()}
+	return Cause{Column: ReasonColumn(f), Part: f.Part, Reason: k.String()}
 }
 
-// ColumnOf returns the name under which a feature appears in reasons: that of its column, or its own for a cross.
-func ColumnOf(f *tidemill.FeatureSpec) string { return cmp.Or(f.Column, f.Name) }
+// ReasonColumn returns the name under which a feature appears in reasons: that of its column, or its own for a cross.
+func ReasonColumn(f *tidemill.FeatureSpec) string { return cmp.Or(f.Column, f.Name) }
 
-// subject names the column, or its part of a time.
-func (c Cause) subject() string {
+// displayName names the column, or its part of a time.
+func (c Cause) displayName() string {
 	switch c.Part {
 	case "":
 		return c.Column
@@ -72,7 +72,7 @@ func (c Cause) subject() string {
 }
 
 // String returns a phrase such as "country: unusual for key".
-func (c Cause) String() string { return c.subject() + ": " + c.Reason }
+func (c Cause) String() string { return c.displayName() + ": " + c.Reason }
 
 // Reason is one entry of the output why.
 type Reason struct {
@@ -94,8 +94,8 @@ type Explainer struct {
 // Explain returns the Explainer of the last batch. rows are the rows of that batch, and plan is the job's plan. The caller
 // releases the result.
 func (s *Stepper) Explain(plan *feature.Plan, rows arrow.RecordBatch) (*Explainer, error) {
-	e, computed := &Explainer{step: s}, plan.Computed()
-	for _, f := range feature.All(s.m.spec) {
+	e, computed := &Explainer{step: s}, plan.ComputedColumns()
+	for _, f := range feature.WithImpliedFeatures(s.m.spec) {
 		var column arrow.Array
 		at := rows.Schema().FieldIndices(f.Column)
 		switch {
@@ -131,8 +131,8 @@ func (e *Explainer) appendValue(dst []byte, column, i int) []byte {
 	return rows.AppendJSONValue(dst, e.columns[column], i)
 }
 
-// largest returns the features with the largest positive contributions to the score of row i, the largest first.
-func (e *Explainer) largest(i int) []int {
+// topContributors returns the features with the largest positive contributions to the score of row i, the largest first.
+func (e *Explainer) topContributors(i int) []int {
 	const least = 0.0005 // smaller contributions would be written as 0
 	terms := e.step.Terms(i)
 	e.order = e.order[:0]
@@ -148,7 +148,7 @@ func (e *Explainer) largest(i int) []int {
 // AppendWhy appends the reasons of row i as a JSON list. It is several times as fast as package json.
 func (e *Explainer) AppendWhy(dst []byte, i int) []byte {
 	dst = append(dst, '[')
-	for k, j := range e.largest(i) {
+	for k, j := range e.topContributors(i) {
 		if k > 0 {
 			dst = append(dst, ',')
 		}
@@ -161,12 +161,12 @@ func (e *Explainer) AppendWhy(dst []byte, i int) []byte {
 	return append(dst, ']')
 }
 
-// openingOf returns the beginning of a feature's entry in the output why: an open JSON object with its column and part.
-func openingOf(f *tidemill.FeatureSpec) []byte {
+// reasonJSONPrefix returns the beginning of a feature's entry in the output why: an open JSON object with its column and part.
+func reasonJSONPrefix(f *tidemill.FeatureSpec) []byte {
 	text, _ := json.Marshal(struct { // strings always marshal
 		Column string `json:"column"`
 		Part   string `json:"part,omitempty"`
-	}{ColumnOf(f), f.Part})
+	}{ReasonColumn(f), f.Part})
 	return text[:len(text)-1]
 }
 
@@ -174,14 +174,14 @@ func openingOf(f *tidemill.FeatureSpec) []byte {
 func (e *Explainer) Key(i int) string {
 	var key []string
 	for k, name := range e.step.m.spec.Anomalies.By {
-		key = append(key, name+" "+plain(e.appendValue(nil, len(e.step.m.inputs)+k, i)))
+		key = append(key, name+" "+formatJSONValue(e.appendValue(nil, len(e.step.m.inputs)+k, i)))
 	}
 	return strings.Join(key, " and ")
 }
 
-// Words returns the main reasons in the output why as a sentence, such as: country "br" is unusual for user "u114". key
+// DescribeReasons returns the main reasons in the output why as a sentence, such as: country "br" is unusual for user "u114". key
 // describes the row's key, or is empty.
-func Words(why []byte, key string) string {
+func DescribeReasons(why []byte, key string) string {
 	const minor = 0.25 // reasons below this share of the largest are left out
 	var reasons []Reason
 	if json.Unmarshal(why, &reasons) != nil {
@@ -192,7 +192,7 @@ func Words(why []byte, key string) string {
 		var subjects []string
 		for _, r := range reasons {
 			if r.Reason == kind && r.Contribution >= minor*reasons[0].Contribution {
-				subjects = append(subjects, r.subject()+" "+plain(r.Value))
+				subjects = append(subjects, r.displayName()+" "+formatJSONValue(r.Value))
 			}
 		}
 		if subjects == nil {
@@ -222,8 +222,8 @@ func distinctKinds(reasons []Reason) (kinds []string) {
 	return kinds
 }
 
-// plain formats a JSON value for a sentence.
-func plain(value json.RawMessage) string {
+// formatJSONValue formats a JSON value for a sentence.
+func formatJSONValue(value json.RawMessage) string {
 	const most = 60
 	text := []rune(string(value))
 	switch {

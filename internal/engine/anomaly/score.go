@@ -29,8 +29,8 @@ const (
 	busyRows = 4096
 )
 
-// norms holds what the scores of all rows derive from the state.
-type norms struct {
+// scoreNormalizers holds what the scores of all rows derive from the state.
+type scoreNormalizers struct {
 	means []float64 // mean shape term of each feature
 	// shapeWeight is the factor of a shape term's difference from its mean; 0 while the moments are unknown.
 	shapeWeight float64
@@ -38,7 +38,7 @@ type norms struct {
 	medians     []int     // the step of each number's median
 }
 
-func (n *norms) set(s *state) {
+func (n *scoreNormalizers) set(s *state) {
 	n.means, n.shapeWeight = engine.Sized(n.means, len(s.shapes)), 0
 	mean := 0.0
 	for j, sum := range s.shapes {
@@ -101,8 +101,8 @@ func newRowTerms(m *Model) rowTerms {
 	return rowTerms{cells: make([]float64, parts), shares: make([]float64, parts), product: make([]float64, inputs), shape: make([]float64, inputs)}
 }
 
-// others returns a count without the example's own. A negative count, from a full table, stays negative.
-func (r *rowTerms) others(count float64) float64 {
+// countWithoutSelf returns a count without the example's own. A negative count, from a full table, stays negative.
+func (r *rowTerms) countWithoutSelf(count float64) float64 {
 	switch {
 	case count < 0:
 		r.uncounted = true
@@ -120,13 +120,13 @@ func (s *Stepper) score(i int, look []engine.Lookup, p *engine.Params) {
 	if i < len(s.source.Counted) && s.source.Counted[i] {
 		r.own = 1
 	}
-	for k, at := range s.rowsOf(i, cellTable, look) {
+	for k, at := range s.pulledRowIndexes(i, cellTable, look) {
 		novel := s.state.novel[k] + 1
-		r.cells[k] = r.others(s.counts[cellTable][at])
+		r.cells[k] = r.countWithoutSelf(s.counts[cellTable][at])
 		r.shares[k] = (max(r.cells[k], 0) + novel*m.parts[k].prior) / (s.state.total + novel)
 	}
-	s.shapes(s.rowsOf(i, viewTable, look))
-	key := s.keyOf(i, look, p)
+	s.computeViewSurprise(s.pulledRowIndexes(i, viewTable, look))
+	key := s.lookupKeyCounts(i, look, p)
 
 	terms, score, largest := s.Terms(i), 0.0, 0
 	for j := range m.inputs {
@@ -141,14 +141,14 @@ func (s *Stepper) score(i int, look []engine.Lookup, p *engine.Params) {
 	if IsAlert(m.spec, s.Tail(float32(score))) {
 		out.Losses[i] = 1
 	}
-	out.Findings[i] = engine.Finding{Reason: largest*len(kindNames) + int(terms[largest].Kind), Uncounted: r.uncounted}
+	out.Findings[i] = engine.AnomalyFinding{Reason: largest*len(kindNames) + int(terms[largest].Kind), Uncounted: r.uncounted}
 }
 
 // IsAlert reports whether a row with the given tail is within the job's budget of alerts.
 func IsAlert(s *tidemill.Spec, tail float64) bool { return tail <= s.Anomalies.Alerts.Share() }
 
-// shapes computes each feature's mean surprise in the views. joint holds the positions of the views' rows.
-func (s *Stepper) shapes(joint []int32) {
+// computeViewSurprise computes each feature's mean surprise in the views. joint holds the positions of the views' rows.
+func (s *Stepper) computeViewSurprise(joint []int32) {
 	const smallest = 1e-200 // further factors cannot make a product underflow from here
 	m, r := s.m, &s.row
 	for j := range r.product {
@@ -160,7 +160,7 @@ func (s *Stepper) shapes(joint []int32) {
 		for k, part := range view {
 			p := r.shares[part]
 			if k > 0 {
-				n := r.others(s.counts[viewTable][joint[k-1]])
+				n := r.countWithoutSelf(s.counts[viewTable][joint[k-1]])
 				if n > before { // cells of views may share an id
 					n = before
 				}
@@ -191,7 +191,7 @@ type keyCounts struct {
 	cells []int32 // positions of the key's cells among the pulled rows
 }
 
-func (s *Stepper) keyOf(i int, look []engine.Lookup, p *engine.Params) keyCounts {
+func (s *Stepper) lookupKeyCounts(i int, look []engine.Lookup, p *engine.Params) keyCounts {
 	m := s.m
 	if !m.keyed() {
 		return keyCounts{}
@@ -200,11 +200,11 @@ func (s *Stepper) keyOf(i int, look []engine.Lookup, p *engine.Params) keyCounts
 	if slices.Equal(s.source.IDs[from:to][m.keys[0]:], m.noKey) { // rows without a key have nothing in common
 		return keyCounts{}
 	}
-	at := int(s.rowsOf(i, keyTable, look)[0])
+	at := int(s.pulledRowIndexes(i, keyTable, look)[0])
 	row := p.Rows[keyTable][at*m.dim(keyTable):]
 	return keyCounts{
-		rows: s.row.others(s.counts[keyTable][at]), novel: row[engine.FadingHead+1:],
-		fade: engine.Fade(s.state.tick - engine.TickOf(row)), cells: s.rowsOf(i, keyCellTable, look),
+		rows: s.row.countWithoutSelf(s.counts[keyTable][at]), novel: row[engine.FadingHead+1:],
+		fade: engine.DecayFactor(s.state.tick - engine.TickOf(row)), cells: s.pulledRowIndexes(i, keyCellTable, look),
 	}
 }
 
@@ -230,7 +230,7 @@ func (s *Stepper) term(j int, steps []byte, key *keyCounts) Term {
 		return Term{}
 	}
 
-	shape, fresh, own := s.shapeWeight*(r.shape[j]-s.means[j]), s.newness(in, distance), s.ownness(in, key)
+	shape, fresh, own := s.shapeWeight*(r.shape[j]-s.means[j]), s.noveltyTerm(in, distance), s.unusualForKeyTerm(in, key)
 	t := Term{Score: shape + fresh + own, Kind: RareCombination}
 	switch {
 	case own > max(shape, fresh, 0):
@@ -243,8 +243,8 @@ func (s *Stepper) term(j int, steps []byte, key *keyCounts) Term {
 	return t
 }
 
-// newness returns the term for a value that was hardly ever seen. distance is a number's distance from its centre, in steps.
-func (s *Stepper) newness(in *input, distance int) float64 {
+// noveltyTerm returns the term for a value that was hardly ever seen. distance is a number's distance from its centre, in steps.
+func (s *Stepper) noveltyTerm(in *input, distance int) float64 {
 	odds, rarity := 1.0, 0.0
 	for p := in.first; p < in.first+in.parts; p++ {
 		novel, count := s.state.novel[p]+1, s.row.cells[p]
@@ -255,14 +255,14 @@ func (s *Stepper) newness(in *input, distance int) float64 {
 	return max((kernel.Log(odds)+far)/float64(in.parts)-newAbove, 0)
 }
 
-// ownness returns the term for a value that is less likely for the example's key than for all rows.
-func (s *Stepper) ownness(in *input, key *keyCounts) float64 {
+// unusualForKeyTerm returns the term for a value that is less likely for the example's key than for all rows.
+func (s *Stepper) unusualForKeyTerm(in *input, key *keyCounts) float64 {
 	if key.rows <= 0 {
 		return 0
 	}
 	odds := 1.0
 	for p := in.first; p < in.first+in.parts; p++ {
-		count := s.row.others(s.counts[keyCellTable][key.cells[p]])
+		count := s.row.countWithoutSelf(s.counts[keyCellTable][key.cells[p]])
 		if count < 0 {
 			return 0
 		}

@@ -19,8 +19,8 @@ const UntimedHalfLife = 100_000
 // firstRows is the number of a job's first rows whose scores mean nothing, and are left out of all statistics.
 const firstRows = 128
 
-// clock is the time by which counts fade.
-type clock struct {
+// decayClock is the time by which counts fade.
+type decayClock struct {
 	tick int64
 	rest float64 // ticks that have passed beyond tick; below 1
 	// event is the event time that the rows have reached, in Unix milliseconds; engine.NoTime before the first.
@@ -30,7 +30,7 @@ type clock struct {
 }
 
 // after returns the clock after a batch whose middle event time is event, and the number of halvings that the batch takes.
-func (c clock) after(memory tidemill.HalfLife, rows int, event int64) (next clock, halvings float64) {
+func (c decayClock) after(memory tidemill.HalfLife, rows int, event int64) (next decayClock, halvings float64) {
 	var passed int64
 	switch {
 	case event == engine.NoTime:
@@ -59,10 +59,10 @@ func (c clock) after(memory tidemill.HalfLife, rows int, event int64) (next cloc
 // maxTime bounds event times, so that their differences cannot overflow.
 const maxTime = 1 << 60
 
-// state is what a job has learned besides its tables. It implements engine.Learned.
+// state is what a job has learned besides its tables. It implements engine.LearnedState.
 type state struct {
 	m *Model
-	clock
+	decayClock
 	seen int64 // number of rows, which does not fade
 
 	// These counts are faded to the clock's tick.
@@ -75,17 +75,17 @@ type state struct {
 	weight, squares float64
 	shapes          []float64
 
-	tails
+	scoreDistribution
 }
 
 func newState(m *Model) *state {
 	return &state{
-		m: m, clock: clock{event: engine.NoTime},
+		m: m, decayClock: decayClock{event: engine.NoTime},
 		novel: make([]float64, len(m.parts)), byStep: make([]float64, m.numbers*feature.Steps), shapes: make([]float64, len(m.inputs)),
 	}
 }
 
-// Merge implements engine.Learned.
+// Merge implements engine.LearnedState.
 func (s *state) Merge(data []byte) error {
 	d, err := decodeDelta(s.m, data)
 	if err != nil || len(d.bins) == 0 {
@@ -93,12 +93,12 @@ func (s *state) Merge(data []byte) error {
 	}
 	rows := len(d.bins)
 	next, halvings := s.after(s.m.spec.Anomalies.Memory, rows, d.event)
-	if factor := engine.Fade(next.tick - s.tick); factor < 1 {
+	if factor := engine.DecayFactor(next.tick - s.tick); factor < 1 {
 		s.total *= factor
 		scale(s.novel, factor)
 		scale(s.byStep, factor)
 	}
-	s.clock = next
+	s.decayClock = next
 	s.seen += int64(rows)
 	s.total += float64(rows)
 	for p, n := range d.novel {

@@ -8,11 +8,11 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Stepper scores and counts batches. It implements engine.Deriver.
+// Stepper scores and counts batches. It implements engine.StatefulStepper.
 type Stepper struct {
 	m     *Model
 	state *state
-	norms
+	scoreNormalizers
 
 	source  *engine.Inputs // the argument of the last Derive
 	derived engine.Inputs
@@ -30,29 +30,29 @@ func newStepper(m *Model) *Stepper {
 	s := &Stepper{m: m, state: newState(m), row: newRowTerms(m)}
 	s.delta.shapes, s.delta.novel = make([]float64, len(m.inputs)), make([]uint32, len(m.parts))
 	s.result.RowGrads = make([][]float32, len(m.ends))
-	s.norms.set(s.state)
+	s.scoreNormalizers.set(s.state)
 	return s
 }
 
-// Use implements engine.Deriver.
+// Use implements engine.StatefulStepper.
 func (s *Stepper) Use(data []byte) error {
 	if err := s.state.decode(data); err != nil {
 		return err
 	}
-	s.norms.set(s.state)
+	s.scoreNormalizers.set(s.state)
 	return nil
 }
 
-// Frozen implements engine.Deriver.
+// Frozen implements engine.StatefulStepper.
 func (s *Stepper) Frozen() uint64 { return 0 }
 
-// Final implements engine.Deriver.
+// Final implements engine.StatefulStepper.
 func (s *Stepper) Final(bool) {}
 
 // Err implements engine.Stepper.
 func (s *Stepper) Err() error { return nil }
 
-// Derive implements engine.Deriver. The result has one field for each table.
+// Derive implements engine.StatefulStepper. The result has one field for each table.
 func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	m, out := s.m, &s.derived
 	s.source = in
@@ -67,7 +67,7 @@ func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	}
 	for i := range in.N {
 		from, to := in.Span(i)
-		m.identify(out.IDs[i*m.rowIDs():][:m.rowIDs()], in.IDs[from:to], s.steps[i*m.numbers:])
+		m.writeExampleIDs(out.IDs[i*m.rowIDs():][:m.rowIDs()], in.IDs[from:to], s.steps[i*m.numbers:])
 		for _, end := range m.ends {
 			out.Offsets = append(out.Offsets, int32(i*m.rowIDs()+end))
 		}
@@ -75,8 +75,8 @@ func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	return out
 }
 
-// identify writes the ids of one example, given the ids of its fields and the steps of its numbers.
-func (m *Model) identify(ids, fields []uint64, steps []byte) {
+// writeExampleIDs writes the ids of one example, given the ids of its fields and the steps of its numbers.
+func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 	for j := range m.inputs {
 		in := &m.inputs[j]
 		for p := in.first; p < in.first+in.parts; p++ {
@@ -151,7 +151,7 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	s.begin(in.N, p)
 	for i := range in.N {
 		s.score(i, look, p)
-		s.count(i, look)
+		s.learnExample(i, look)
 	}
 	s.result.Delta = d.append(s.result.Delta[:0])
 	return &s.result
@@ -173,7 +173,7 @@ func (s *Stepper) begin(n int, p *engine.Params) {
 	for t := range s.m.ends {
 		s.counts[t] = s.counts[t][:0]
 		for row := range slices.Chunk(p.Rows[t], s.m.dim(t)) {
-			s.counts[t] = append(s.counts[t], engine.CountAt(row, s.state.tick))
+			s.counts[t] = append(s.counts[t], engine.DecayedCountAt(row, s.state.tick))
 		}
 	}
 	r := &s.result
@@ -181,29 +181,29 @@ func (s *Stepper) begin(n int, p *engine.Params) {
 	s.terms = engine.Sized(s.terms, n*len(s.m.inputs))
 }
 
-// rowsOf returns the positions, among the pulled rows of a table, of the rows of example i.
-func (s *Stepper) rowsOf(i, table int, look []engine.Lookup) []int32 {
+// pulledRowIndexes returns the positions, among the pulled rows of a table, of the rows of example i.
+func (s *Stepper) pulledRowIndexes(i, table int, look []engine.Lookup) []int32 {
 	at := s.derived.Offsets[i*len(s.m.ends)+table:]
 	return look[table].Index[at[0]:at[1]]
 }
 
-// count adds example i, which has just been scored, to the gradients and the delta.
-func (s *Stepper) count(i int, look []engine.Lookup) {
+// learnExample adds example i, which has just been scored, to the gradients and the delta.
+func (s *Stepper) learnExample(i int, look []engine.Lookup) {
 	m, d := s.m, &s.delta
 	for t := range m.ends {
 		grads, dim := s.result.RowGrads[t], m.dim(t)
-		for _, at := range s.rowsOf(i, t, look) {
+		for _, at := range s.pulledRowIndexes(i, t, look) {
 			grads[int(at)*dim+engine.FadingHead]++
 		}
 	}
-	for p, at := range s.rowsOf(i, cellTable, look) {
+	for p, at := range s.pulledRowIndexes(i, cellTable, look) {
 		if s.counts[cellTable][at] < unseen {
 			d.novel[p]++
 		}
 	}
 	if m.keyed() {
-		novel := s.result.RowGrads[keyTable][int(s.rowsOf(i, keyTable, look)[0])*m.dim(keyTable)+engine.FadingHead+1:]
-		for p, at := range s.rowsOf(i, keyCellTable, look) {
+		novel := s.result.RowGrads[keyTable][int(s.pulledRowIndexes(i, keyTable, look)[0])*m.dim(keyTable)+engine.FadingHead+1:]
+		for p, at := range s.pulledRowIndexes(i, keyCellTable, look) {
 			if s.counts[keyCellTable][at] < unseen {
 				novel[p]++
 			}
@@ -219,7 +219,7 @@ func (s *Stepper) count(i int, look []engine.Lookup) {
 }
 
 // Tail returns the share of recent rows that scored at least as high.
-func (s *Stepper) Tail(score float32) float64 { return s.state.tail(score) }
+func (s *Stepper) Tail(score float32) float64 { return s.state.tailProbability(score) }
 
 // Scores returns the scores of the last batch. They are valid until the next batch.
 func (s *Stepper) Scores() []float32 { return s.result.Predictions }

@@ -22,10 +22,10 @@ func (m *Model) Places(table, was int) []int {
 	for i := range old {
 		places = append(places, i)
 	}
-	if !m.plan.embargo() {
+	if !m.plan.hasLabelDelay() {
 		return places
 	}
-	// map the second part of an engine.Dated row, the sums from the start of its epoch; the stamp is mapped after the
+	// map the second part of an engine.EpochSumRule row, the sums from the start of its epoch; the stamp is mapped after the
 	// loop
 	for i := range old {
 		places = append(places, now+i)
@@ -47,7 +47,7 @@ func (m *Model) AddClasses(state, recent []byte, was int) (engine.RecentKeeper, 
 	l.plan, l.heads, l.classes = p, append(l.heads, fresh.heads[was:]...), append(l.classes, fresh.classes[was:]...)
 	for k := was; k < p.classes; k++ {
 		l.classes[k].weight = absentRows
-		l.publish(k)
+		l.updateClassWeights(k)
 		l.classes[k].slow.w[0] = l.heads[k].odds
 	}
 	each := l.perRowUntil
@@ -58,7 +58,7 @@ func (m *Model) AddClasses(state, recent []byte, was int) (engine.RecentKeeper, 
 	}
 	s := &l.schedule
 	s.correlations, s.lastRows = append(s.correlations, fresh.schedule.correlations[was:]...), s.lastRows.copyFor(p)
-	if s.seen-s.begun > int64(s.lag()) { // With more classes the buffer keeps fewer rows, so the pending build of trees must start over.
+	if s.seen-s.begun > int64(s.activationDelayRows()) { // With more classes the buffer keeps fewer rows, so the pending build of trees must start over.
 		s.begun = 0
 	}
 	return l, nil

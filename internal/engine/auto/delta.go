@@ -27,7 +27,7 @@ type delta struct {
 
 // classDelta is the part of a delta that belongs to one class.
 type classDelta struct {
-	info, sd, prior float64   // label statistics with which the batch was computed (see head)
+	info, sd, prior float64   // label statistics with which the batch was computed (see classWeights)
 	scores          []float32 // scores of the base learners, [rows × parts]
 	averages        []float32 // label averages of the fields that the trees use, [rows × treeGroups]
 	slow            sums
@@ -43,45 +43,45 @@ type sums struct {
 	info  float64
 }
 
-func (s *sums) walk(c *codec, rows, n int) {
+func (s *sums) encodeOrDecode(c *codec, rows, n int) {
 	c.flag(&s.every)
 	c.float(&s.info)
 	if s.every {
-		c.sized(&s.x, rows*n)
+		c.resizedFloats(&s.x, rows*n)
 	} else {
-		c.sized(&s.x, 3*n)
+		c.resizedFloats(&s.x, 3*n)
 	}
 }
 
 // mostRows is the maximum number of rows in a delta.
 const mostRows = 1 << 20
 
-func (d *delta) walk(p *plan, c *codec) {
+func (d *delta) encodeOrDecode(p *plan, c *codec) {
 	c.count(&d.rows, mostRows)
 	c.flag(&d.unset)
 	c.int64(&d.choice)
 	c.float(&d.total)
-	c.sized32(&d.numbers, d.rows*p.numbers)
-	c.sized32(&d.labels, d.rows)
-	c.sized(&d.weights, d.rows)
+	c.resizedFloats32(&d.numbers, d.rows*p.numbers)
+	c.resizedFloats32(&d.labels, d.rows)
+	c.resizedFloats(&d.weights, d.rows)
 	n := len(d.gains)
 	c.count(&n, p.columns)
 	if n != 0 && n != p.columns && c.err == nil {
 		c.err = corrupt("the number of gains does not match the number of columns")
 	}
-	c.sized(&d.gains, n)
+	c.resizedFloats(&d.gains, n)
 	c.sizedWords(&d.codes, d.rows*len(p.treeGroups))
 	if p.parts > boosted {
 		c.flag(&d.final)
 	}
-	if p.embargo() {
+	if p.hasLabelDelay() {
 		c.int64(&d.time)
 		c.count(&d.partition, mostClocks)
 	}
 	if p.forecasts > 0 {
-		d.blend.walk(c, p.forecasts)
-		c.sized32(&d.bases, d.rows)
-		c.sized32(&d.past, 2*d.rows)
+		d.blend.encodeOrDecode(c, p.forecasts)
+		c.resizedFloats32(&d.bases, d.rows)
+		c.resizedFloats32(&d.past, 2*d.rows)
 	}
 	if d.unset || d.rows == 0 || c.err != nil {
 		return
@@ -94,10 +94,10 @@ func (d *delta) walk(p *plan, c *codec) {
 		c.float(&h.info)
 		c.float(&h.sd)
 		c.float(&h.prior)
-		c.sized32(&h.scores, d.rows*p.parts)
-		c.sized32(&h.averages, d.rows*len(p.treeGroups))
-		h.slow.walk(c, d.rows, p.inputs)
-		h.pairs.walk(c, d.rows, headSize)
+		c.resizedFloats32(&h.scores, d.rows*p.parts)
+		c.resizedFloats32(&h.averages, d.rows*len(p.treeGroups))
+		h.slow.encodeOrDecode(c, d.rows, p.inputs)
+		h.pairs.encodeOrDecode(c, d.rows, headSize)
 	}
 }
 

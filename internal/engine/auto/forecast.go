@@ -40,9 +40,9 @@ func (s *labelSums) mean() float64 {
 	return s.sum / s.weight
 }
 
-// walk reads or writes a state of n forecasts.
-func (b *blendState) walk(c *codec, n int) {
-	c.sized((*[]float64)(&b.errors), series.BlendSize(n))
+// encodeOrDecode reads or writes a state of n forecasts.
+func (b *blendState) encodeOrDecode(c *codec, n int) {
+	c.resizedFloats((*[]float64)(&b.errors), series.BlendSize(n))
 	c.int64(&b.time)
 	c.float(&b.labels.weight)
 	c.float(&b.labels.sum)
@@ -54,7 +54,7 @@ func (b *blendState) merge(batch *blendState, halfLife int64) {
 	switch passed := batch.time - b.time; {
 	case batch.time == engine.NoTime:
 	case passed > 0 && b.labels.weight > 0:
-		b.errors.Age(float64(passed) / float64(halfLife))
+		b.errors.Decay(float64(passed) / float64(halfLife))
 		b.time = batch.time
 	case b.labels.weight == 0 || passed < -halfLife: // the stream has begun, or has returned from a wrong time
 		b.time = batch.time
@@ -65,8 +65,8 @@ func (b *blendState) merge(batch *blendState, halfLife int64) {
 	b.labels.add(batch.labels)
 }
 
-// floor returns the lowest answer of a regression whose smallest label is least: 0 if no label was negative.
-func (p *plan) floor(least float64) float64 {
+// minPrediction returns the lowest answer of a regression whose smallest label is least: 0 if no label was negative.
+func (p *plan) minPrediction(least float64) float64 {
 	if least+p.offset < 0 {
 		return math.Inf(-1)
 	}
@@ -91,7 +91,7 @@ type forecaster struct {
 	result  engine.Result
 }
 
-// Derive implements engine.Deriver. The result has the ids of the trained rows, followed by empty rows for the others.
+// Derive implements engine.StatefulStepper. The result has the ids of the trained rows, followed by empty rows for the others.
 func (f *forecaster) Derive(in *engine.Inputs) *engine.Inputs {
 	p, state, inner := f.plan, &f.view.blend, &f.inner
 	f.blend = grow(f.blend, p.forecasts)
@@ -101,7 +101,7 @@ func (f *forecaster) Derive(in *engine.Inputs) *engine.Inputs {
 	for i := range in.N {
 		forecasts := p.forecastsOf(in.Dense, i)
 		f.bases[i] = series.Base(forecasts, f.blend, state.labels.mean())
-		if series.Trained(forecasts) {
+		if series.IsTrainable(forecasts) {
 			f.addRow(in, i)
 		}
 	}
@@ -167,24 +167,24 @@ func (f *forecaster) Step(in *engine.Inputs, look []engine.Lookup, params *engin
 	derived.Labels, derived.Weights, derived.Times, derived.Partition = inner.Labels, inner.Weights, inner.Times, in.Partition
 	res := f.stepper.Step(derived, look, params)
 	f.result.RowGrads, f.result.DenseGrads, f.result.Delta = res.RowGrads, res.DenseGrads, res.Delta
-	return f.answer(in.Labels[:in.N])
+	return f.addBaseForecasts(in.Labels[:in.N])
 }
 
 // Predict implements engine.Stepper.
 func (f *forecaster) Predict(dst []float32, _ *engine.Inputs, look []engine.Lookup, params *engine.Params) {
-	f.serve(&f.derived, look, params)
-	copy(dst, f.answer(nil).Predictions)
+	f.predictServedEnsemble(&f.derived, look, params)
+	copy(dst, f.addBaseForecasts(nil).Predictions)
 }
 
 // Evaluate implements engine.Stepper.
 func (f *forecaster) Evaluate(in *engine.Inputs, look []engine.Lookup, params *engine.Params) *engine.Result {
-	f.serve(&f.derived, look, params)
-	return f.answer(in.Labels[:in.N])
+	f.predictServedEnsemble(&f.derived, look, params)
+	return f.addBaseForecasts(in.Labels[:in.N])
 }
 
-// answer adds the embedded stepper's predictions to the bases. It computes the losses unless labels is nil.
-func (f *forecaster) answer(labels []float32) *engine.Result {
-	res, floor := &f.result, f.plan.floor(f.view.blend.labels.least)
+// addBaseForecasts adds the embedded stepper's predictions to the bases. It computes the losses unless labels is nil.
+func (f *forecaster) addBaseForecasts(labels []float32) *engine.Result {
+	res, floor := &f.result, f.plan.minPrediction(f.view.blend.labels.least)
 	res.Predictions, res.Losses = grow(res.Predictions, len(f.bases)), grow(res.Losses, len(labels))
 	next, share := 0, f.view.errors.learnerShare()
 	for i, value := range f.bases {
@@ -208,7 +208,7 @@ const halfShareRows = 20
 // learnerShare returns the factor of the learner's score. It is well below 1 for a short series whose errors come in
 // long runs, because the learner fits single runs.
 func (e *errorState) learnerShare() float64 {
-	rows := float64(e.rows) * e.independence()
+	rows := float64(e.rows) * e.effectiveSampleShare()
 	return rows / (rows + halfShareRows)
 }
 

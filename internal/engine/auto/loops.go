@@ -42,7 +42,7 @@ func addOuter(rows []float64, sign float64, x []float64) {
 
 func addOuterPlain(rows []float64, sign float64, x []float64) {
 	for i := range x {
-		add(rows[i*len(x):][:len(x)], sign*x[i], x)
+		addScaled(rows[i*len(x):][:len(x)], sign*x[i], x)
 	}
 }
 
@@ -57,14 +57,14 @@ func addMoments(sums, squares []float64, f, w float64, x []float64) {
 }
 
 func addMomentsPlain(sums, squares []float64, f, w float64, x []float64) {
-	add(sums, f, x)
+	addScaled(sums, f, x)
 	for i, v := range x[:len(squares)] {
 		squares[i] += w * v * v
 	}
 }
 
-// narrow converts src to float32.
-func narrow(dst []float32, src []float64) {
+// toFloat32s converts src to float32.
+func toFloat32s(dst []float32, src []float64) {
 	dst = dst[:len(src)]
 	if useAssembly && len(src) >= 4 {
 		narrowAVX2(&dst[0], &src[0], len(src))
@@ -200,8 +200,8 @@ func addToHistogramPlain(sums []gradPair, rows []int32, cells []uint16, k int, g
 }
 
 // findLeaves writes a row's leaf in each of len(dst) trees to dst. v holds the row's tree inputs. The assembly does not
-// check the splits' columns: forest.walk and the tree builder admit only columns that exist.
-func findLeaves(dst []uint8, trees []split, v []order) {
+// check the splits' columns: forest.encodeOrDecode and the tree builder admit only columns that exist.
+func findLeaves(dst []uint8, trees []split, v []sortableFloat) {
 	const group = 5 // number of trees that the assembly descends at once
 	trees = trees[:len(dst)*splits]
 	if n := len(dst) / group; useAssembly && n > 0 {
@@ -212,8 +212,8 @@ func findLeaves(dst []uint8, trees []split, v []order) {
 }
 
 // findLeavesPlain descends four trees at once, because each step within a tree depends on the previous one.
-func findLeavesPlain(dst []uint8, trees []split, v []order) {
-	down := func(tree []split, at int) int { return 2*at + 1 + greater(v[tree[at].column], tree[at].at) }
+func findLeavesPlain(dst []uint8, trees []split, v []sortableFloat) {
+	down := func(tree []split, at int) int { return 2*at + 1 + sortableGreaterBit(v[tree[at].column], tree[at].at) }
 	t := 0
 	for ; t+4 <= len(dst); t += 4 {
 		four := trees[t*splits:][:4*splits]
@@ -234,7 +234,7 @@ func findLeavesPlain(dst []uint8, trees []split, v []order) {
 
 // addLeaves adds to the score of each listed row the value of its leaf in one tree. The assembly does not check the row
 // numbers and the cuts' columns.
-func (b *boosting) addLeaves(rows []int32, cuts *[splits]cut, leaf []float32) {
+func (b *boosting) addLeaves(rows []int32, cuts *[splits]binSplit, leaf []float32) {
 	leaf = leaf[:leaves]
 	if n := len(rows) &^ 3; useAssembly && n > 0 {
 		addLeavesAMD64(&b.scores[0], &rows[0], n, &b.bins[0], b.columns, &cuts[0].column, &leaf[0])
@@ -243,12 +243,12 @@ func (b *boosting) addLeaves(rows []int32, cuts *[splits]cut, leaf []float32) {
 	b.addLeavesPlain(rows, cuts, leaf)
 }
 
-func (b *boosting) addLeavesPlain(rows []int32, cuts *[splits]cut, leaf []float32) {
+func (b *boosting) addLeavesPlain(rows []int32, cuts *[splits]binSplit, leaf []float32) {
 	for _, i := range rows {
 		row, at := b.bins[int(i)*b.columns:][:b.columns], 0
 		for range depth {
 			c := cuts[at]
-			at = 2*at + 1 + above(uint16(row[c.column]+c.low), uint16(c.last))
+			at = 2*at + 1 + greaterBit(uint16(row[c.column]+c.low), uint16(c.last))
 		}
 		b.scores[i] += leaf[at-splits]
 	}

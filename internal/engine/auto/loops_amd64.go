@@ -17,7 +17,7 @@ var (
 	_ [32]struct{}  = [units]struct{}{}
 	_ [6]struct{}   = [depth]struct{}{}
 	_ [8]struct{}   = [unsafe.Sizeof(split{})]struct{}{}
-	_ [4]struct{}   = [unsafe.Sizeof(cut{})]struct{}{}
+	_ [4]struct{}   = [unsafe.Sizeof(binSplit{})]struct{}{}
 	_ [48]struct{}  = [unsafe.Offsetof(treeColumn{}.cell)]struct{}{}
 	_ [560]struct{} = [unsafe.Sizeof(treeColumn{})]struct{}{}
 )

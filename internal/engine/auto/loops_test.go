@@ -54,7 +54,7 @@ func TestSolverLoopsEqualThePlainLoops(t *testing.T) {
 			compareLoops(t, "addOuter", draw(n*n+guarded), func(d []float64) { addOuter(d, -1, x) }, func(d []float64) { addOuterPlain(d, -1, x) })
 			compareLoops(t, "addMoments", draw(2*n+guarded),
 				func(d []float64) { addMoments(d[:n], d[n:], f, w, x) }, func(d []float64) { addMomentsPlain(d[:n], d[n:], f, w, x) })
-			compareLoops(t, "narrow", numbers[float32](rng, n+guarded, false), func(d []float32) { narrow(d, x) }, func(d []float32) { narrowPlain(d, x) })
+			compareLoops(t, "narrow", numbers[float32](rng, n+guarded, false), func(d []float32) { toFloat32s(d, x) }, func(d []float32) { narrowPlain(d, x) })
 
 			hid, out, down := numbers[float32](rng, units, odd), numbers[float32](rng, units, odd), float32(f)
 			compareLoops(t, "backUnits", numbers[float32](rng, 2*units+guarded, odd),
@@ -136,9 +136,9 @@ func TestGrowingLoopsEqualThePlainLoops(t *testing.T) {
 			t.Fatalf("histogram of %d rows and %d columns:\n got %v\nwant %v", len(node), len(tried), sums, plainSums)
 		}
 
-		var cuts [splits]cut
+		var cuts [splits]binSplit
 		for i := range cuts {
-			cuts[i] = cut{column: uint16(rng.IntN(b.columns)), low: uint8(rng.IntN(2)), last: uint8(min(rng.IntN(280), noValue))}
+			cuts[i] = binSplit{column: uint16(rng.IntN(b.columns)), low: uint8(rng.IntN(2)), last: uint8(min(rng.IntN(280), noValue))}
 		}
 		leaf := numbers[float32](rng, leaves, false)
 		with := func(scores []float32) *boosting { return &boosting{columns: b.columns, bins: b.bins, scores: scores} }
@@ -149,11 +149,11 @@ func TestGrowingLoopsEqualThePlainLoops(t *testing.T) {
 
 func TestFindLeavesEqualsThePlainLoop(t *testing.T) {
 	rng := rand.New(rand.NewPCG(testrun.Seed(t), 0))
-	draw := func() order {
-		return []order{math.MinInt32, math.MaxInt32, missingOrder, order(rng.IntN(5) - 2), order(rng.Uint32())}[rng.IntN(5)]
+	draw := func() sortableFloat {
+		return []sortableFloat{math.MinInt32, math.MaxInt32, missingOrder, sortableFloat(rng.IntN(5) - 2), sortableFloat(rng.Uint32())}[rng.IntN(5)]
 	}
 	for n := range 68 {
-		v, trees := make([]order, 1+rng.IntN(300)), make([]split, n*splits)
+		v, trees := make([]sortableFloat, 1+rng.IntN(300)), make([]split, n*splits)
 		for j := range v {
 			v[j] = draw()
 		}
@@ -190,7 +190,7 @@ func TestFillCountsTheEdgesBelow(t *testing.T) {
 		}
 		edges := quantiles(column)
 		b := &boosting{n: len(column), columns: 2, bins: make([]uint8, 2*len(column)), edges: make([][]float32, 2)}
-		b.fill(1, column, edges)
+		b.binColumn(1, column, edges)
 		for i, x := range column {
 			want, _ := slices.BinarySearch(edges, x)
 			if x == missing {

@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// Model is a compiled plan. It implements engine.Learner.
+// Model is a compiled plan. It implements engine.StatefulModel.
 type Model struct {
 	plan    *plan
 	level   kernel.Level
@@ -41,17 +41,19 @@ func (m *Model) Outputs() int { return m.plan.classes }
 // Profile implements engine.Model.
 func (m *Model) Profile() string { return m.profile }
 
-// NewLearned implements engine.Learner.
-func (m *Model) NewLearned() engine.Learned { return newLearned(m.plan) }
+// NewLearned implements engine.StatefulModel.
+func (m *Model) NewLearned() engine.LearnedState { return newLearned(m.plan) }
 
-// LoadLearned implements engine.Learner.
-func (m *Model) LoadLearned(data []byte) (engine.Learned, error) { return loadLearned(m.plan, data) }
+// LoadLearned implements engine.StatefulModel.
+func (m *Model) LoadLearned(data []byte) (engine.LearnedState, error) {
+	return loadLearned(m.plan, data)
+}
 
 // memory is the number of examples beyond which old ones fade from a table row (optim.Tally.Memory). For the averages
 // of a class with frequency m, the limit is memory/(m·(1-m)).
 const memory = 500
 
-// TableRule implements engine.Learner.
+// TableRule implements engine.StatefulModel.
 func (m *Model) TableRule(table int) optim.Rule {
 	rule := optim.Tally{Size: m.plan.valueDim(), Memory: memory, Shares: !m.plan.regression}
 	switch table {
@@ -60,13 +62,13 @@ func (m *Model) TableRule(table int) optim.Rule {
 	case words:
 		rule = optim.Tally{Size: 1 + m.plan.classes, Memory: float32(math.Inf(1))}
 	}
-	if m.plan.embargo() {
-		return engine.Dated{Tally: rule}
+	if m.plan.hasLabelDelay() {
+		return engine.EpochSumRule{Tally: rule}
 	}
 	return rule
 }
 
-// TensorRule implements engine.Learner.
+// TensorRule implements engine.StatefulModel.
 func (m *Model) TensorRule(int) optim.Rule {
 	return optim.Paced{Adam: optim.Adam{LR: 0.01, Beta1: 0.9, Beta2: 0.999, Epsilon: 1e-8}, Soft: 300, Floor: 0.2}
 }
@@ -90,4 +92,4 @@ func (m *Model) NewStepper() engine.Stepper {
 	return s
 }
 
-var _ engine.Learner = (*Model)(nil)
+var _ engine.StatefulModel = (*Model)(nil)

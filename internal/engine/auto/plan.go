@@ -61,17 +61,17 @@ type plan struct {
 	plain bool
 	delay tidemill.Delay // the job's label.delay
 	// renews is true from edition 3 of the training rules on. A rise of the loss then makes the job adapt as quickly as
-	// a young one (renew.go), and the total learning rate of its final trees is limited (final.go).
+	// a young one (age_reset.go), and the total learning rate of its final trees is limited (final_version.go).
 	renews    bool
-	forecasts int       // number of simple forecasts among the dense numbers (forecast.go); 0 without series
-	halfLife  int64     // half-life of the forecasts' errors, in milliseconds
-	quantiles bool      // true if the job keeps histograms of its errors (quantiles.go)
-	offset    float64   // the job's label.offset
-	earlier   []earlier // dense numbers that hold earlier labels; in both ensembles their inputs follow the base learners' scores
+	forecasts int                   // number of simple forecasts among the dense numbers (forecast.go); 0 without series
+	halfLife  int64                 // half-life of the forecasts' errors, in milliseconds
+	quantiles bool                  // true if the job keeps histograms of its errors (quantiles.go)
+	offset    float64               // the job's label.offset
+	earlier   []earlierLabelFeature // dense numbers that hold earlier labels; in both ensembles their inputs follow the base learners' scores
 }
 
-// embargo reports whether the job has a label delay, so that its table rows hide their newest labels (embargo.go).
-func (p *plan) embargo() bool { return !p.delay.IsZero() }
+// hasLabelDelay reports whether the job has a label delay, so that its table rows hide their newest labels (label_delay.go).
+func (p *plan) hasLabelDelay() bool { return !p.delay.IsZero() }
 
 // firstEdges returns the number of values from which a dense number's first bucket edges are computed.
 func (p *plan) firstEdges() int64 {
@@ -133,8 +133,8 @@ func newPlan(s *tidemill.Spec, shape engine.Shape) (*plan, error) {
 	if edition.LabelWindows.In(s.Rules) {
 		p.earlier = earlierLabels(s, shape)
 	}
-	if layout := series.Of(s); layout != nil {
-		p.forecasts, p.halfLife = len(layout.Names()), layout.HalfLife()
+	if layout := series.LayoutOf(s); layout != nil {
+		p.forecasts, p.halfLife = len(layout.ColumnNames()), layout.HalfLife()
 	}
 	p.quantiles, p.offset = engine.HasQuantiles(s), s.Label.Offset
 	p.renews = edition.Renewal.In(s.Rules)
@@ -190,7 +190,7 @@ const (
 
 // valueDim returns the number of entries per class in a row of the values table.
 func (p *plan) valueDim() int {
-	if p.embargo() {
+	if p.hasLabelDelay() {
 		return countDim
 	}
 	return valueDim
@@ -211,7 +211,7 @@ func (p *plan) tables() []tidemill.TableSpec {
 	all := []tidemill.TableSpec{{Name: "values"}, {Name: "pairs"}, {Name: "words"}}
 	for t := range all {
 		all[t].Dim = p.dim(t)
-		if p.embargo() {
+		if p.hasLabelDelay() {
 			all[t].Dim = engine.DatedDim(p.dim(t))
 		}
 	}

@@ -9,13 +9,13 @@ const pruneAt = 1 << 17
 // pruneLoss is the largest fraction of the loss that the dropped pairs together may have saved.
 const pruneLoss = 0.005
 
-// dropped reports whether a column pair was pruned from the model. Such a pair is marked by naming the same column
+// isPairPruned reports whether a column pair was pruned from the model. Such a pair is marked by naming the same column
 // twice.
-func dropped(pair [2]int32) bool { return pair[0] == pair[1] }
+func isPairPruned(pair [2]int32) bool { return pair[0] == pair[1] }
 
 // prune drops pairs by backward elimination. Removing an input with weight w and variance P from the pairs learner
 // would have raised its total loss by w²/2P, after refitting the other weights.
-func (l *learned) prune() {
+func (l *learnedState) prune() {
 	allowed := 0.0
 	for k := range l.classes {
 		loss := l.schedule.correlations[k].squares / correlationRows / 2
@@ -34,7 +34,7 @@ func (l *learned) prune() {
 				s, sd := &l.classes[k].pairs, l.heads[k].sd
 				cost += s.w[2+at] * s.w[2+at] / (2 * sd * sd * s.p[(2+at)*(headSize+1)])
 			}
-			if !dropped(pair) && cost >= 0 && cost < least {
+			if !isPairPruned(pair) && cost >= 0 && cost < least {
 				weakest, least = at, cost
 			}
 		}
@@ -57,9 +57,9 @@ func (s *solver) removeInput(i int, px []float64) {
 	for j := range px {
 		px[j] = s.p[i*n+j] / root
 	}
-	add(s.w, -s.w[i]/root, px)
+	addScaled(s.w, -s.w[i]/root, px)
 	for j := range n {
-		add(s.p[j*n:(j+1)*n], -px[j], px)
+		addScaled(s.p[j*n:(j+1)*n], -px[j], px)
 	}
 	s.resetInput(i, 0)
 }

@@ -21,10 +21,10 @@ func TestPairsThatDoNotHelpAreDropped(t *testing.T) {
 	g := newRigBy(t, tidemill.RulesTrees, tidemill.Regression, r, 1, 1)
 	g.train(t, r, 0, 4000, false)
 	before := g.served(t, r, 4500)
-	l := g.learned.(*learned)
+	l := g.learned.(*learnedState)
 	l.rows, l.total = pruneAt-1, pruneAt-1
 	g.train(t, r, 4000, 4500, false)
-	if left := slices.DeleteFunc(slices.Clone(l.pairs[:l.chosen]), dropped); !slices.Equal(left, [][2]int32{{0, 1}}) {
+	if left := slices.DeleteFunc(slices.Clone(l.pairs[:l.chosen]), isPairPruned); !slices.Equal(left, [][2]int32{{0, 1}}) {
 		t.Errorf("the pairs %v are left", left)
 	}
 	if after := g.served(t, r, 4500); !(after < 1.01*before) {

@@ -45,7 +45,7 @@ type errorState struct {
 	counts         [(len(sizeEdges) + 1) * errorBins]float32
 }
 
-func (e *errorState) walk(c *codec) {
+func (e *errorState) encodeOrDecode(c *codec) {
 	c.int64(&e.rows)
 	c.float(&e.weight)
 	c.float(&e.unit)
@@ -57,8 +57,8 @@ func (e *errorState) walk(c *codec) {
 	c.floats32(e.counts[:])
 }
 
-// size returns the index of the histogram for a prediction.
-func (e *errorState) size(prediction float64) int {
+// histogramIndex returns the index of the histogram for a prediction.
+func (e *errorState) histogramIndex(prediction float64) int {
 	z := 0.0
 	if e.variance > 0 {
 		z = (prediction - e.mean) / math.Sqrt(e.variance)
@@ -73,7 +73,7 @@ func (e *errorState) add(prediction, label, weight float64) {
 	if !(weight > 0) || miss-miss != 0 {
 		return
 	}
-	size, from := e.size(prediction), prediction-e.mean
+	size, from := e.histogramIndex(prediction), prediction-e.mean
 	e.weight = e.weight*(1-math.Ln2/e.halfLife()) + weight
 	share := weight / e.weight
 	e.unit += share * (math.Abs(miss) - e.unit)
@@ -126,9 +126,9 @@ func (e *errorState) quantile(size int, level float64) float64 {
 	return errorEdges[errorBins]
 }
 
-// Quantiles implements engine.Quantiler.
+// Quantiles implements engine.QuantileStepper.
 func (s *stepper) Quantiles(dst []float64, predictions []float32, levels []float64) {
-	e, floor := s.view.errors, s.plan.floor(s.view.leastLabel())
+	e, floor := s.view.errors, s.plan.minPrediction(s.view.leastLabel())
 	var known [len(sizeEdges) + 1][]float64 // the errors at the levels, for each histogram that has been needed
 	for i, p := range predictions {
 		out := dst[i*len(levels):][:len(levels)]
@@ -138,9 +138,9 @@ func (s *stepper) Quantiles(dst []float64, predictions []float32, levels []float
 			}
 			continue
 		}
-		size := e.size(float64(p))
+		size := e.histogramIndex(float64(p))
 		for _, level := range levels[len(known[size]):] {
-			known[size] = append(known[size], e.unit*e.widening()*e.quantile(size, level))
+			known[size] = append(known[size], e.unit*e.smallSampleFactor()*e.quantile(size, level))
 		}
 		for k, miss := range known[size] {
 			out[k] = max(float64(p)+miss, floor)
@@ -149,7 +149,7 @@ func (s *stepper) Quantiles(dst []float64, predictions []float32, levels []float
 }
 
 // leastLabel returns the smallest label that a regression has seen.
-func (v *view) leastLabel() float64 {
+func (v *publicState) leastLabel() float64 {
 	if v.plan.forecasts > 0 {
 		return v.blend.labels.least
 	}
@@ -157,7 +157,7 @@ func (v *view) leastLabel() float64 {
 }
 
 // countErrors adds a batch to the histograms. It must run before the served ensemble learns from the batch.
-func (l *learned) countErrors(d *delta) {
+func (l *learnedState) countErrors(d *delta) {
 	p, h, update := l.plan, &l.heads[0], &d.heads[0]
 	for i := range d.rows {
 		mix := p.servedInputs(d, update, i, h.off)
@@ -165,7 +165,7 @@ func (l *learned) countErrors(d *delta) {
 		prediction, label := min(max(prediction, h.least), h.greatest), float64(d.labels[i])
 		if p.forecasts > 0 {
 			base := float64(d.bases[i])
-			prediction, label = max(base+l.errors.learnerShare()*prediction, p.floor(l.leastLabel())), label+base
+			prediction, label = max(base+l.errors.learnerShare()*prediction, p.minPrediction(l.leastLabel())), label+base
 		}
 		l.errors.add(prediction, label, d.weights[i])
 	}
@@ -173,7 +173,7 @@ func (l *learned) countErrors(d *delta) {
 
 // walkErrors reads or writes the histograms and the blend, which precede the rest of a state if the job has them. A
 // state that a warm start has brought from another job may lack them, or have them in vain.
-func (v *view) walkErrors(c *codec) {
+func (v *publicState) walkErrors(c *codec) {
 	format := uint64(formatErrors)
 	if c.writing && v.errors == nil || !c.writing && (len(c.data) < 8 || binary.LittleEndian.Uint64(c.data) != format) {
 		return
@@ -187,8 +187,8 @@ func (v *view) walkErrors(c *codec) {
 	if n != v.plan.forecasts {
 		blend = new(blendState)
 	}
-	errors.walk(c)
-	blend.walk(c, n)
+	errors.encodeOrDecode(c)
+	blend.encodeOrDecode(c, n)
 	if c.err != nil && !c.writing {
 		v.blend.errors = make(series.Blend, series.BlendSize(v.plan.forecasts))
 	}
@@ -199,9 +199,9 @@ func (v *view) walkErrors(c *codec) {
 // carried them would make the intervals too narrow as it falls.
 func (e *errorState) halfLife() float64 { return min(errorHalfLife, agedEvery+float64(e.rows)/16) }
 
-// independence returns the share of an independent error that each error is worth, given its correlation with the
+// effectiveSampleShare returns the share of an independent error that each error is worth, given its correlation with the
 // previous one.
-func (e *errorState) independence() float64 {
+func (e *errorState) effectiveSampleShare() float64 {
 	if !(e.cross > 0) {
 		return 1
 	}
@@ -209,6 +209,8 @@ func (e *errorState) independence() float64 {
 	return (1 - r) / (1 + r)
 }
 
-// widening returns the factor by which quantiles allow for the few independent errors behind the histograms, as Student's
+// smallSampleFactor returns the factor by which quantiles allow for the few independent errors behind the histograms, as Student's
 // distribution does for a small sample.
-func (e *errorState) widening() float64 { return min(1+2/(e.independence()*e.weight), 1.5) }
+func (e *errorState) smallSampleFactor() float64 {
+	return min(1+2/(e.effectiveSampleShare()*e.weight), 1.5)
+}

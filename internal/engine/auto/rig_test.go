@@ -11,11 +11,11 @@ import (
 // rig simulates a job without a cluster: workers that take turns, in-memory tables and one home shard.
 type rig struct {
 	m       *Model
-	learned engine.Learned
+	learned engine.LearnedState
 	tables  []map[uint64][]float32
 	tensors [][]float32
 	states  [][]float32
-	steps   []engine.Deriver
+	steps   []engine.StatefulStepper
 	scratch engine.Scratch
 }
 
@@ -97,13 +97,13 @@ func newRigOf(t testing.TB, s *tidemill.Spec, r *rows, classes, workers int) *ri
 		g.tensors, g.states = append(g.tensors, w), append(g.states, state)
 	}
 	for range workers {
-		g.steps = append(g.steps, m.NewStepper().(engine.Deriver))
+		g.steps = append(g.steps, m.NewStepper().(engine.StatefulStepper))
 	}
 	return g
 }
 
 // prepare loads the current state into a stepper, and returns the derived inputs, lookups and parameters for a batch.
-func (g *rig) prepare(t testing.TB, s engine.Deriver, in *engine.Inputs) (*engine.Inputs, []engine.Lookup, *engine.Params) {
+func (g *rig) prepare(t testing.TB, s engine.StatefulStepper, in *engine.Inputs) (*engine.Inputs, []engine.Lookup, *engine.Params) {
 	t.Helper()
 	public, err := g.learned.AppendPublic(nil)
 	if err == nil {

@@ -55,7 +55,7 @@ func TestTreesSeeInteractions(t *testing.T) {
 	for _, label := range []string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass} {
 		t.Run(label, func(t *testing.T) {
 			if label != tidemill.Multiclass {
-				testrun.Slow(t, "a further variant")
+				testrun.SkipUnlessSlow(t, "a further variant")
 			}
 			t.Parallel()
 			r, classes := wide(8000, 6, 4, 3), 1
@@ -81,7 +81,7 @@ func TestTreesSeeInteractions(t *testing.T) {
 }
 
 // store encodes a job's state as a snapshot does.
-func store(t testing.TB, l engine.Learned) (state, recent []byte) {
+func store(t testing.TB, l engine.LearnedState) (state, recent []byte) {
 	t.Helper()
 	state, err := l.AppendBinary(nil)
 	if err == nil {
@@ -94,7 +94,7 @@ func store(t testing.TB, l engine.Learned) (state, recent []byte) {
 }
 
 // restore loads a stored state, as a restarted process does.
-func restore(t testing.TB, m *Model, state, recent []byte) engine.Learned {
+func restore(t testing.TB, m *Model, state, recent []byte) engine.LearnedState {
 	t.Helper()
 	l, err := m.LoadLearned(state)
 	if err == nil {
@@ -121,12 +121,12 @@ func TestTreesAfterRestarts(t *testing.T) {
 			}
 			g.round(t, r, [][]int{at})
 			if restarts > 0 && tidemill.Mix(uint64(b)+restarts*golden)%8 == 0 {
-				if g.learned.(*learned).schedule.begun > 0 {
+				if g.learned.(*learnedState).schedule.begun > 0 {
 					while++
 				}
 				state, recent := store(t, g.learned)
 				g.learned = restore(t, g.m, state, recent)
-				g.steps[0] = g.m.NewStepper().(engine.Deriver)
+				g.steps[0] = g.m.NewStepper().(engine.StatefulStepper)
 			}
 		}
 		if restarts > 0 && while == 0 {
@@ -152,7 +152,7 @@ func TestTreesForOldJobs(t *testing.T) {
 		g.round(t, r, [][]int{span(b, b+inBatch)})
 	}
 	predict := func() []float32 {
-		s := g.m.NewStepper().(engine.Deriver)
+		s := g.m.NewStepper().(engine.StatefulStepper)
 		in, look, params := g.prepare(t, s, r.inputs(span(3900, 4000)))
 		out := make([]float32, 100)
 		s.Predict(out, in, look, params)
@@ -171,11 +171,11 @@ func TestTreesForOldJobs(t *testing.T) {
 	}
 	for b := 1504; b < 3904; b += inBatch {
 		g.round(t, r, [][]int{span(b, b+inBatch)})
-		if b < 2900 && g.learned.(*learned).Frozen() != 0 {
+		if b < 2900 && g.learned.(*learnedState).Frozen() != 0 {
 			t.Fatalf("trees after %d rows, fewer than were learned of before", b-1504)
 		}
 	}
-	if g.learned.(*learned).Frozen() == 0 {
+	if g.learned.(*learnedState).Frozen() == 0 {
 		t.Error("no trees were grown")
 	}
 }
@@ -185,7 +185,7 @@ func TestTreesAreSentOnce(t *testing.T) {
 	r := wide(1500, 3, 3, 6)
 	g := newRigBy(t, tidemill.RulesTrees, tidemill.Binary, r, 1, 1)
 	g.learn(t, r, nil)
-	l := g.learned.(engine.Freezer)
+	l := g.learned.(engine.PartlyFrozenState)
 	if l.Frozen() == 0 {
 		t.Fatal("there are no trees")
 	}
@@ -197,15 +197,15 @@ func TestTreesAreSentOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(whole)-len(rest) < g.learned.(*learned).grown.of(0).trees()*leaves*4 {
+	if len(whole)-len(rest) < g.learned.(*learnedState).grown.of(0).trees()*leaves*4 {
 		t.Errorf("%d bytes without the trees, %d with them", len(rest), len(whole))
 	}
-	fresh := g.m.NewStepper().(engine.Deriver)
+	fresh := g.m.NewStepper().(engine.StatefulStepper)
 	if err := fresh.Use(rest); !errors.Is(err, tidemill.ErrCorrupt) {
 		t.Errorf("a state without trees that nobody has: %v", err)
 	}
 	at := []int{1, 2, 3}
-	predict := func(s engine.Deriver) []float32 {
+	predict := func(s engine.StatefulStepper) []float32 {
 		in, look, params := g.prepare(t, s, r.inputs(at))
 		out := make([]float32, len(at))
 		s.Predict(out, in, look, params)
@@ -270,7 +270,7 @@ func BenchmarkGrow(b *testing.B) {
 		d.heads[0].averages = append(d.heads[0].averages, float32(id%7)+float32(id)/1e6)
 	}
 	l.add(&d)
-	g := growth{lastRows: *l, next: n, anew: true, effort: p.periodicEffort(n), old: make([]forest, 1), offs: make([]float64, 1)}
+	g := forestBuilder{lastRows: *l, next: n, anew: true, effort: p.periodicEffort(n), old: make([]forest, 1), offs: make([]float64, 1)}
 	b.Run("anew", func(b *testing.B) {
 		for b.Loop() {
 			g.run()

@@ -30,8 +30,8 @@ type table struct {
 	counts                            struct{ parts, wholes, partial int }
 }
 
-// part is a range of ids that share a row. Its layout matches the struct in kernels.cu.
-type part struct{ row, from, to, part int32 }
+// idRange is a range of ids that share a row. Its layout matches the struct in kernels.cu.
+type idRange struct{ row, from, to, part int32 }
 
 // longest is the maximum number of ids in a part. The gradients of a very frequent row are thus summed by several
 // thread blocks.
@@ -68,7 +68,7 @@ func (b *batch) layOut(s *stepper, in *engine.Inputs, look []engine.Lookup, p *e
 	if evaluate {
 		b.labels, b.weights = b.section(4*in.N), b.section(4*len(in.Weights))
 	}
-	if learn && s.drops() {
+	if learn && s.usesDropout() {
 		b.keys = b.section(8 * in.N)
 	}
 	b.slots, b.fields = b.section(4*in.Fields), b.section(4*in.Fields)
@@ -78,7 +78,7 @@ func (b *batch) layOut(s *stepper, in *engine.Inputs, look []engine.Lookup, p *e
 	for t := range look {
 		x := table{rows: b.section(4 * len(p.Rows[t])), index: b.section(4 * len(in.IDs))}
 		if learn {
-			x.starts = x.count(s.starts[t], look[t].Index, len(look[t].Unique))
+			x.starts = x.countIDsPerRow(s.starts[t], look[t].Index, len(look[t].Unique))
 			s.starts[t] = x.starts
 			x.order = b.section(4 * len(in.IDs))
 			x.parts, x.wholes = b.section(16*x.counts.parts), b.section(16*x.counts.wholes)
@@ -87,8 +87,8 @@ func (b *batch) layOut(s *stepper, in *engine.Inputs, look []engine.Lookup, p *e
 	}
 }
 
-// count counts the ids of each row, and from that computes where each row's ids begin.
-func (x *table) count(starts, index []int32, rows int) []int32 {
+// countIDsPerRow counts the ids of each row, and from that computes where each row's ids begin.
+func (x *table) countIDsPerRow(starts, index []int32, rows int) []int32 {
 	if cap(starts) < rows+2 {
 		starts = make([]int32, rows+2+rows/4)
 	}
@@ -112,10 +112,10 @@ func (x *table) count(starts, index []int32, rows int) []int32 {
 	return starts
 }
 
-// group groups the batch's ids by table row, and writes the result to the upload buffer (x.order, x.parts and
+// groupIDsByRow groups the batch's ids by table row, and writes the result to the upload buffer (x.order, x.parts and
 // x.wholes). On entry, x.starts[r+1] is the position at which the ids of row r begin; on return, x.starts[r] is.
-func (x *table) group(memory []byte, index []int32) {
-	order := as[int32](x.order.of(memory))
+func (x *table) groupIDsByRow(memory []byte, index []int32) {
+	order := castBytes[int32](x.order.of(memory))
 	next := x.starts[1:]
 	for j, r := range index {
 		if r >= 0 {
@@ -123,30 +123,30 @@ func (x *table) group(memory []byte, index []int32) {
 			next[r]++
 		}
 	}
-	parts, wholes := as[part](x.parts.of(memory))[:0], as[part](x.wholes.of(memory))[:0]
+	parts, wholes := castBytes[idRange](x.parts.of(memory))[:0], castBytes[idRange](x.wholes.of(memory))[:0]
 	partial := int32(0)
 	for r := range len(x.starts) - 2 {
 		from, to := x.starts[r], x.starts[r+1]
 		if to-from <= longest {
 			if to > from {
-				parts = append(parts, part{int32(r), from, to, -1})
+				parts = append(parts, idRange{int32(r), from, to, -1})
 			}
 			continue
 		}
 		first := partial
 		for ; from < to; from += longest {
-			parts = append(parts, part{int32(r), from, min(to, from+longest), partial})
+			parts = append(parts, idRange{int32(r), from, min(to, from+longest), partial})
 			partial++
 		}
-		wholes = append(wholes, part{int32(r), first, partial, -1})
+		wholes = append(wholes, idRange{int32(r), first, partial, -1})
 	}
 }
 
 // of returns the section's bytes within the upload buffer.
 func (s section) of(memory []byte) []byte { return memory[s.at : s.at+s.bytes] }
 
-// put copies a batch into memory, in the layout that layOut computed.
-func (b *batch) put(s *stepper, memory []byte, in *engine.Inputs, look []engine.Lookup, p *engine.Params, learn bool) {
+// copyToUploadBuffer copies a batch into memory, in the layout that layOut computed.
+func (b *batch) copyToUploadBuffer(s *stepper, memory []byte, in *engine.Inputs, look []engine.Lookup, p *engine.Params, learn bool) {
 	at := int64(0) // all bytes before this offset have been written
 	begin := func(x section) []byte {
 		for ; at < x.at; at++ {
@@ -157,8 +157,8 @@ func (b *batch) put(s *stepper, memory []byte, in *engine.Inputs, look []engine.
 	}
 	copy(floats(begin(b.numbers)), in.Dense)
 	copy(floats(begin(b.values)), in.Values)
-	copy(as[int32](begin(b.offsets)), in.Offsets)
-	owner := as[int32](begin(b.owner))
+	copy(castBytes[int32](begin(b.offsets)), in.Offsets)
+	owner := castBytes[int32](begin(b.owner))
 	if len(owner) > 0 {
 		for field := range in.N * in.Fields {
 			for j := in.Offsets[field]; j < in.Offsets[field+1]; j++ {
@@ -168,18 +168,18 @@ func (b *batch) put(s *stepper, memory []byte, in *engine.Inputs, look []engine.
 	}
 	copy(floats(begin(b.labels)), in.Labels)
 	copy(floats(begin(b.weights)), in.Weights)
-	copy(as[uint64](begin(b.keys)), in.Keys)
-	copy(as[int32](begin(b.slots)), s.slots)
-	copy(as[int32](begin(b.fields)), s.fields)
+	copy(castBytes[uint64](begin(b.keys)), in.Keys)
+	copy(castBytes[int32](begin(b.slots)), s.slots)
+	copy(castBytes[int32](begin(b.fields)), s.fields)
 	for t := range b.tables {
 		x := &b.tables[t]
 		copy(floats(begin(x.rows)), p.Rows[t])
-		copy(as[int32](begin(x.index)), look[t].Index)
+		copy(castBytes[int32](begin(x.index)), look[t].Index)
 		if learn {
 			begin(x.order)
 			begin(x.parts)
 			begin(x.wholes)
-			x.group(memory, look[t].Index)
+			x.groupIDsByRow(memory, look[t].Index)
 		}
 	}
 	begin(section{at: b.end})

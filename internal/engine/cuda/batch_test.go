@@ -23,11 +23,11 @@ func TestGroups(t *testing.T) {
 		}
 		var x table
 		var b batch
-		x.starts = x.count(nil, index, rows)
+		x.starts = x.countIDsPerRow(nil, index, rows)
 		x.order, x.parts, x.wholes = b.section(4*len(index)), b.section(16*x.counts.parts), b.section(16*x.counts.wholes)
 		memory := make([]byte, b.end)
-		x.group(memory, index)
-		order, parts, wholes := as[int32](x.order.of(memory)), as[part](x.parts.of(memory)), as[part](x.wholes.of(memory))
+		x.groupIDsByRow(memory, index)
+		order, parts, wholes := castBytes[int32](x.order.of(memory)), castBytes[idRange](x.parts.of(memory)), castBytes[idRange](x.wholes.of(memory))
 		seen, last, partial := make([]int, rows), int32(-1), 0
 		for _, p := range parts {
 			if p.to <= p.from || p.to-p.from > longest {
@@ -92,7 +92,7 @@ func BenchmarkBatch(b *testing.B) {
 	b.ReportMetric(float64(len(look[0].Unique))/n, "rows/example")
 	for b.Loop() {
 		s.b.layOut(s, in, look, params, true, true)
-		s.b.put(s, memory, in, look, params, true)
+		s.b.copyToUploadBuffer(s, memory, in, look, params, true)
 	}
 	b.ReportMetric(float64(b.N*n)/b.Elapsed().Seconds(), "examples/s")
 }

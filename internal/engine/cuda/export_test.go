@@ -4,7 +4,7 @@ import "github.com/tidemill/tidemill/internal/engine"
 
 // GPUOf returns the number of the GPU that computed a stepper's last batch.
 func GPUOf(s engine.Stepper) int {
-	if several, ok := s.(*spread); ok {
+	if several, ok := s.(*multiGPUStepper); ok {
 		return several.last.gpu.number
 	}
 	return s.(*stepper).gpu.number

@@ -57,7 +57,7 @@ type gpu struct {
 	busy, taken int64
 
 	mu   sync.Mutex
-	idle []*driver.Lane
+	idle []*driver.Thread
 }
 
 // machine holds the process's connection to the GPU driver. The driver is opened on first use, and can be reopened
@@ -79,10 +79,10 @@ var local machine
 func (m *machine) open() (*driver.Driver, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.opened()
+	return m.openDriverLocked()
 }
 
-func (m *machine) opened() (*driver.Driver, error) {
+func (m *machine) openDriverLocked() (*driver.Driver, error) {
 	if !m.tried {
 		m.tried, m.gpus = true, map[int]*gpu{}
 		if os.Getenv(engine.DeviceEnvironment) == tidemill.DeviceCPU {
@@ -92,7 +92,7 @@ func (m *machine) opened() (*driver.Driver, error) {
 		m.driver, m.err = driver.Open(os.Getenv(LibraryEnvironment))
 	}
 	if m.err == nil {
-		m.err = m.driver.Lost()
+		m.err = m.driver.FatalError()
 	}
 	return m.driver, m.err
 }
@@ -101,7 +101,7 @@ func (m *machine) opened() (*driver.Driver, error) {
 func (m *machine) resetIfFailed() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.driver != nil && m.driver.Lost() == nil && m.err == nil {
+	if m.driver != nil && m.driver.FatalError() == nil && m.err == nil {
 		return
 	}
 	if m.driver != nil {
@@ -125,7 +125,7 @@ func Restart() {
 func (m *machine) gpu(number int) (*gpu, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	d, err := m.opened()
+	d, err := m.openDriverLocked()
 	if err != nil {
 		return nil, err
 	}
@@ -159,7 +159,7 @@ func (g *gpu) load() error {
 	if err := tooOld(g.device); err != nil {
 		return err
 	}
-	ptx, err := kernels.For(g.device.Capability())
+	ptx, err := kernels.PTXFor(g.device.Capability())
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (g *gpu) load() error {
 	if g.device.Capability() < kernels.TensorCores {
 		wanted[multiplyTF32], wanted[multiplyBFloat16] = names[multiplyFloat32], names[multiplyFloat32]
 	}
-	l, err := g.lane()
+	l, err := g.acquireThread()
 	if err != nil {
 		return err
 	}
@@ -183,8 +183,8 @@ func (g *gpu) load() error {
 	return nil
 }
 
-// lane returns an idle driver thread for a stepper, or starts a new one.
-func (g *gpu) lane() (*driver.Lane, error) {
+// acquireThread returns an idle driver thread for a stepper, or starts a new one.
+func (g *gpu) acquireThread() (*driver.Thread, error) {
 	g.mu.Lock()
 	if n := len(g.idle); n > 0 {
 		l := g.idle[n-1]
@@ -196,7 +196,7 @@ func (g *gpu) lane() (*driver.Lane, error) {
 	return g.driver.NewLane(g.number)
 }
 
-func (g *gpu) releaseLane(l *driver.Lane) {
+func (g *gpu) releaseLane(l *driver.Thread) {
 	g.mu.Lock()
 	g.idle = append(g.idle, l)
 	g.mu.Unlock()
@@ -228,7 +228,7 @@ func FreeMemory(device int) int64 {
 	if err != nil {
 		return 0
 	}
-	l, err := g.lane()
+	l, err := g.acquireThread()
 	if err != nil {
 		return 0
 	}

@@ -34,7 +34,7 @@ func probeDevice(number int) error {
 	}
 	defer d.free()
 	const terms, want = 3, 7
-	d.need(&d.in, terms+1)
+	d.requestCapacity(&d.in, terms+1)
 	if err := d.grow(); err != nil {
 		return err
 	}

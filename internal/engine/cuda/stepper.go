@@ -82,8 +82,8 @@ func deviceError(err error) error {
 	return fmt.Errorf("%w: %w; %s", engine.ErrDevice, err, remedy(err))
 }
 
-// drops reports whether the model uses dropout in training.
-func (s *stepper) drops() bool { return s.m.plan.Deep != nil && s.m.plan.Deep.Dropout > 0 }
+// usesDropout reports whether the model uses dropout in training.
+func (s *stepper) usesDropout() bool { return s.m.plan.Deep != nil && s.m.plan.Deep.Dropout > 0 }
 
 // Err implements engine.Stepper.
 func (s *stepper) Err() error { return s.err }
@@ -109,7 +109,7 @@ func (s *stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 
 // Step implements engine.Stepper.
 func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
-	if s.drops() && len(in.Keys) != in.N {
+	if s.usesDropout() && len(in.Keys) != in.N {
 		panic("cuda: Step with dropout needs a key for each example")
 	}
 	return s.compute(in, look, p, true)
@@ -172,11 +172,11 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params,
 	if err := s.reserve(in.N, look, learn, 4*int64(out)); err != nil {
 		return err
 	}
-	s.b.put(s, s.up.Bytes, in, look, p, learn)
-	s.mark(0)
+	s.b.copyToUploadBuffer(s, s.up.Bytes, in, look, p, learn)
+	s.recordTimingEvent(0)
 	s.lane.Upload(s.in.at, s.up, 0, s.b.end, s.stream)
-	s.send(p.Dense)
-	s.mark(1)
+	s.uploadChangedTensors(p.Dense)
+	s.recordTimingEvent(1)
 
 	l := &launcher{stepper: s, n: in.N}
 	l.forward(false)
@@ -186,7 +186,7 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params,
 	}
 	l.judge(s.predictions, s.losses, delta, evaluate)
 	if learn {
-		if s.drops() {
+		if s.usesDropout() {
 			// Predictions and losses come from the whole model, but gradients from a second pass with dropout.
 			l.forward(true)
 			l.judge(s.dropped, s.unused, delta, true)
@@ -194,7 +194,7 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params,
 		l.backward()
 	}
 
-	s.mark(2)
+	s.recordTimingEvent(2)
 	at := int64(0)
 	fetch := func(r *buffer, floats int) {
 		s.lane.Download(s.down, at, r.at, 4*int64(floats), s.stream)
@@ -210,24 +210,24 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params,
 		}
 		fetch(&s.grads, len(s.dense))
 	}
-	s.mark(3)
+	s.recordTimingEvent(3)
 	s.lane.Sync(s.stream)
 	return s.lane.Do()
 }
 
-func (s *stepper) mark(i int) {
+func (s *stepper) recordTimingEvent(i int) {
 	if len(s.marks) > 0 {
 		s.lane.Record(s.marks[i], s.stream)
 	}
 }
 
-// Times holds the device time of each phase of a batch.
-type Times struct{ Upload, Compute, Download time.Duration }
+// PhaseTimes holds the device time of each phase of a batch.
+type PhaseTimes struct{ Upload, Compute, Download time.Duration }
 
-// Timed enables timing on a Stepper of this package. The returned function reports the times of the last batch. From
+// EnableTiming enables timing on a Stepper of this package. The returned function reports the times of the last batch. From
 // then on, the Stepper uses only one GPU.
-func Timed(st engine.Stepper) (func() (Times, error), error) {
-	if several, ok := st.(*spread); ok {
+func EnableTiming(st engine.Stepper) (func() (PhaseTimes, error), error) {
+	if several, ok := st.(*multiGPUStepper); ok {
 		several.steppers, st = several.steppers[:1], several.steppers[0]
 	}
 	s, ok := st.(*stepper)
@@ -241,21 +241,21 @@ func Timed(st engine.Stepper) (func() (Times, error), error) {
 	if err := s.lane.Do(); err != nil {
 		return nil, err
 	}
-	return func() (Times, error) {
+	return func() (PhaseTimes, error) {
 		var spans [3]time.Duration
 		for i := range spans {
 			ms, err := s.lane.Elapsed(s.marks[i], s.marks[i+1])
 			if err != nil {
-				return Times{}, err
+				return PhaseTimes{}, err
 			}
 			spans[i] = time.Duration(float64(ms) * float64(time.Millisecond))
 		}
-		return Times{spans[0], spans[1], spans[2]}, nil
+		return PhaseTimes{spans[0], spans[1], spans[2]}, nil
 	}, nil
 }
 
-// send uploads the dense tensors that have changed.
-func (s *stepper) send(dense [][]float32) {
+// uploadChangedTensors uploads the dense tensors that have changed.
+func (s *stepper) uploadChangedTensors(dense [][]float32) {
 	for k, v := range dense {
 		at := 4 * s.at[k]
 		staged := s.staged.Bytes[at : at+4*int64(len(v))]
@@ -263,7 +263,7 @@ func (s *stepper) send(dense [][]float32) {
 			continue
 		}
 		copy(staged, bytesOf(v))
-		s.lane.Upload(s.params.at+driver.Memory(at), s.staged, at, int64(len(staged)), s.stream)
+		s.lane.Upload(s.params.at+driver.DevicePointer(at), s.staged, at, int64(len(staged)), s.stream)
 	}
 	s.sent = true
 }
@@ -281,49 +281,49 @@ func (s *stepper) reserve(n int, look []engine.Lookup, learn bool, results int64
 	if err := d.pin(&d.staged, 4*int64(max(1, len(s.dense)))); err != nil {
 		return err
 	}
-	d.need(&d.in, int(s.b.end/4))
-	d.need(&d.params, len(s.dense))
+	d.requestCapacity(&d.in, int(s.b.end/4))
+	d.requestCapacity(&d.params, len(s.dense))
 	for _, r := range []*buffer{&d.base, &d.scores, &d.dscores, &d.predictions} {
-		d.need(r, n*k)
+		d.requestCapacity(r, n*k)
 	}
-	d.need(&d.losses, n)
-	if s.drops() && learn {
-		d.need(&d.dropped, n*k)
-		d.need(&d.unused, n)
+	d.requestCapacity(&d.losses, n)
+	if s.usesDropout() && learn {
+		d.requestCapacity(&d.dropped, n*k)
+		d.requestCapacity(&d.unused, n)
 	}
 	if f := plan.FM; f != nil {
-		d.need(&d.sums, n*k*f.Dim)
+		d.requestCapacity(&d.sums, n*k*f.Dim)
 	}
 	if x := plan.Interaction; x != nil {
-		d.need(&d.vectors, n*x.Vectors*x.Dim)
-		d.need(&d.dvectors, n*x.Vectors*x.Dim)
-		s.layers(&d.bottom, x.Bottom, n, learn)
+		d.requestCapacity(&d.vectors, n*x.Vectors*x.Dim)
+		d.requestCapacity(&d.dvectors, n*x.Vectors*x.Dim)
+		s.reserveLayerBuffers(&d.bottom, x.Bottom, n, learn)
 	}
 	if plan.Deep != nil {
-		d.need(&d.deep.acts[0], n*plan.Deep.In)
-		d.need(&d.deep.grads[0], n*plan.Deep.In)
-		s.layers(&d.deep, plan.Deep.Layers, n, learn)
+		d.requestCapacity(&d.deep.acts[0], n*plan.Deep.In)
+		d.requestCapacity(&d.deep.grads[0], n*plan.Deep.In)
+		s.reserveLayerBuffers(&d.deep, plan.Deep.Layers, n, learn)
 	}
 	if c := plan.Cross; c != nil {
 		in := plan.Deep.In
 		widest := 0
 		for l, layer := range c.Layers {
-			d.need(&d.crossX[l], n*in)
-			d.need(&d.crossT[l], n*in)
-			d.need(&d.crossU[l], n*layer.Rank)
+			d.requestCapacity(&d.crossX[l], n*in)
+			d.requestCapacity(&d.crossT[l], n*in)
+			d.requestCapacity(&d.crossU[l], n*layer.Rank)
 			widest = max(widest, layer.Rank)
 		}
-		d.need(&d.crossDX, n*in)
-		d.need(&d.crossDT, n*in)
-		d.need(&d.crossDU, n*widest)
+		d.requestCapacity(&d.crossDX, n*in)
+		d.requestCapacity(&d.crossDT, n*in)
+		d.requestCapacity(&d.crossDU, n*widest)
 	}
 	if learn {
-		d.need(&d.grads, len(s.dense))
+		d.requestCapacity(&d.grads, len(s.dense))
 		parts := 0
 		for _, t := range plan.Tensors {
 			blocks := blocksOf(n, sumRows)
 			if len(t.Shape) == 2 {
-				blocks = max(splits(t.Shape[0], t.Shape[1], n), 1)
+				blocks = max(splitKCount(t.Shape[0], t.Shape[1], n), 1)
 			}
 			parts = max(parts, t.Len()*blocks)
 		}
@@ -331,10 +331,10 @@ func (s *stepper) reserve(n int, look []engine.Lookup, learn bool, results int64
 			parts = max(parts, plan.Tensors[f.DenseFactors].Len()*blocksOf(n, sumRows))
 		}
 		for t := range look {
-			d.need(&d.rows[t], len(look[t].Unique)*plan.Tables[t].Dim)
+			d.requestCapacity(&d.rows[t], len(look[t].Unique)*plan.Tables[t].Dim)
 			parts = max(parts, s.b.tables[t].counts.partial*plan.Tables[t].Dim)
 		}
-		d.need(&d.parts, parts)
+		d.requestCapacity(&d.parts, parts)
 	}
 	// If the parameter buffer is reallocated, the parameters must be uploaded again.
 	before := d.params.at
@@ -343,17 +343,17 @@ func (s *stepper) reserve(n int, look []engine.Lookup, learn bool, results int64
 	return err
 }
 
-// layers requests the buffers for a stack of ReLU layers, except for its input.
-func (s *stepper) layers(x *layers, layers []engine.Layer, n int, learn bool) {
+// reserveLayerBuffers requests the buffers for a stack of ReLU layers, except for its input.
+func (s *stepper) reserveLayerBuffers(x *layerBuffers, layers []engine.Layer, n int, learn bool) {
 	for l, layer := range layers {
-		s.need(&x.acts[l+1], n*layer.Out)
+		s.requestCapacity(&x.acts[l+1], n*layer.Out)
 		if learn {
-			s.need(&x.grads[l+1], n*layer.Out)
+			s.requestCapacity(&x.grads[l+1], n*layer.Out)
 		}
 		if layer.Gain >= 0 {
-			s.need(&x.norms[l], n*layer.Out)
-			s.need(&x.invs[l], n)
-			s.need(&x.before[l], n*layer.Out)
+			s.requestCapacity(&x.norms[l], n*layer.Out)
+			s.requestCapacity(&x.invs[l], n)
+			s.requestCapacity(&x.before[l], n*layer.Out)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 // buffer is a growable allocation of device memory.
 type buffer struct {
-	at   driver.Memory
+	at   driver.DevicePointer
 	size int64
 }
 
@@ -20,11 +20,11 @@ type buffer struct {
 // is freed after the stepper has been garbage-collected.
 type workspace struct {
 	gpu    *gpu
-	lane   *driver.Lane
+	lane   *driver.Thread
 	stream driver.Stream
 
 	all     []*buffer
-	growing []growing
+	growing []resizeRequest
 
 	in, params, grads buffer // device buffers for the uploaded batch, the dense parameters, and their gradients
 	// base holds the scores without the hidden layers' contribution, scores the complete scores, and dscores their
@@ -35,28 +35,28 @@ type workspace struct {
 	dropped, unused           buffer // predictions and losses of the pass with dropout, which are not reported
 	parts                     buffer // partial sums written by several thread blocks
 	rows                      []buffer
-	deep, bottom              layers
+	deep, bottom              layerBuffers
 	vectors, dvectors         buffer
 	crossX, crossT, crossU    []buffer
 	crossDT, crossDU, crossDX buffer
-	up, down, staged          *driver.Pinned
-	marks                     []driver.Event // timing events for Timed: before upload, before computation, before download, and at the end
+	up, down, staged          *driver.PinnedMemory
+	marks                     []driver.Event // timing events for EnableTiming: before upload, before computation, before download, and at the end
 }
 
-type growing struct {
+type resizeRequest struct {
 	buffer *buffer
 	bytes  int64
 }
 
-// layers holds the device buffers of a stack of ReLU layers.
-type layers struct {
+// layerBuffers holds the device buffers of a stack of ReLU layers.
+type layerBuffers struct {
 	acts, grads []buffer // acts holds the input and then each layer's output; grads holds their gradients
 	norms, invs []buffer // layer norm's normalized values and inverse standard deviations
 	before      []buffer // gradients with respect to layer norm's input
 }
 
-func newLayers(n int) layers {
-	return layers{make([]buffer, n+1), make([]buffer, n+1), make([]buffer, n), make([]buffer, n), make([]buffer, n)}
+func newLayers(n int) layerBuffers {
+	return layerBuffers{make([]buffer, n+1), make([]buffer, n+1), make([]buffer, n), make([]buffer, n), make([]buffer, n)}
 }
 
 // open acquires a driver thread and a CUDA stream on the GPU with the given number.
@@ -65,7 +65,7 @@ func (d *workspace) open(number int) error {
 	if err != nil {
 		return err
 	}
-	l, err := g.lane()
+	l, err := g.acquireThread()
 	if err != nil {
 		return err
 	}
@@ -78,15 +78,15 @@ func (d *workspace) open(number int) error {
 	return nil
 }
 
-// need records that buffer r must have room for the given number of floats. The next call of workspace.grow allocates
+// requestCapacity records that buffer r must have room for the given number of floats. The next call of workspace.grow allocates
 // the memory.
-func (d *workspace) need(r *buffer, floats int) {
+func (d *workspace) requestCapacity(r *buffer, floats int) {
 	if bytes := 4 * int64(max(1, floats)); bytes > r.size {
-		d.growing = append(d.growing, growing{r, bytes + bytes/4})
+		d.growing = append(d.growing, resizeRequest{r, bytes + bytes/4})
 	}
 }
 
-// grow reallocates the device buffers that are smaller than the sizes requested through workspace.need.
+// grow reallocates the device buffers that are smaller than the sizes requested through workspace.requestCapacity.
 func (d *workspace) grow() error {
 	if len(d.growing) == 0 {
 		return nil
@@ -133,7 +133,7 @@ func (d *workspace) reallocate() error {
 }
 
 // pin ensures that *p is pinned memory of at least the given size.
-func (d *workspace) pin(p **driver.Pinned, bytes int64) error {
+func (d *workspace) pin(p **driver.PinnedMemory, bytes int64) error {
 	if *p != nil && int64(len((*p).Bytes)) >= bytes {
 		return nil
 	}
@@ -158,7 +158,7 @@ func (d *workspace) free() {
 		d.lane.DropEvent(e)
 	}
 	err := d.lane.Do()
-	for _, p := range []*driver.Pinned{d.up, d.down, d.staged} {
+	for _, p := range []*driver.PinnedMemory{d.up, d.down, d.staged} {
 		if err == nil {
 			err = d.lane.Unpin(p)
 		}
@@ -170,9 +170,9 @@ func (d *workspace) free() {
 }
 
 // floats reinterprets b as float32 values.
-func floats(b []byte) []float32 { return as[float32](b) }
+func floats(b []byte) []float32 { return castBytes[float32](b) }
 
-func as[T any](b []byte) []T {
+func castBytes[T any](b []byte) []T {
 	var v T
 	if len(b) == 0 {
 		return nil

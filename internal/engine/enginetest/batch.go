@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// subject is a compiled model under test.
-type subject struct {
+// modelUnderTest is a compiled model under test.
+type modelUnderTest struct {
 	suite Suite
 	testCase
 	m engine.Model
@@ -23,21 +23,21 @@ type batch struct {
 	p    *engine.Params
 }
 
-// batch returns n random examples and random parameters for them.
-func (x *subject) batch(t *testing.T, seed uint64, n int) batch {
+// randomBatch returns n random examples and random parameters for them.
+func (x *modelUnderTest) randomBatch(t *testing.T, seed uint64, n int) batch {
 	r := rand.New(rand.NewPCG(seed, 1))
-	in := x.inputs(r, n)
+	in := x.randomInputs(r, n)
 	if err := in.Check(true); err != nil {
 		t.Fatalf("enginetest made a bad batch: %v", err)
 	}
 	b := batch{in: in, look: engine.Lookups(nil, new(engine.Scratch), in, x.m)}
-	b.p = x.params(r, b.look)
+	b.p = x.randomParams(r, b.look)
 	return b
 }
 
-// inputs returns n random examples. Each field has 0 to 3 ids out of 6, so ids repeat within fields and across
+// randomInputs returns n random examples. Each field has 0 to 3 ids out of 6, so ids repeat within fields and across
 // examples. About one weight in five is 0.
-func (x *subject) inputs(r *rand.Rand, n int) *engine.Inputs {
+func (x *modelUnderTest) randomInputs(r *rand.Rand, n int) *engine.Inputs {
 	in := new(engine.Inputs)
 	in.Reset(x.shape.Fields, x.shape.Width)
 	in.N = n
@@ -47,7 +47,7 @@ func (x *subject) inputs(r *rand.Rand, n int) *engine.Inputs {
 			if x.shared {
 				space = 0
 			}
-			if slices.ContainsFunc(x.shape.Attended, func(a engine.Attended) bool { return f == a.Target || f == a.Strength }) {
+			if slices.ContainsFunc(x.shape.Attended, func(a engine.AttentionField) bool { return f == a.Target || f == a.Strength }) {
 				ids = 1
 			}
 			for range ids {
@@ -63,7 +63,7 @@ func (x *subject) inputs(r *rand.Rand, n int) *engine.Inputs {
 		for range x.shape.Width {
 			in.Dense = append(in.Dense, float32(r.NormFloat64()))
 		}
-		in.Labels = append(in.Labels, x.label(r))
+		in.Labels = append(in.Labels, x.randomLabel(r))
 		w := float32(r.IntN(5))
 		if w > 1 {
 			w = 2 * r.Float32()
@@ -74,7 +74,7 @@ func (x *subject) inputs(r *rand.Rand, n int) *engine.Inputs {
 	return in
 }
 
-func (x *subject) label(r *rand.Rand) float32 {
+func (x *modelUnderTest) randomLabel(r *rand.Rand) float32 {
 	switch x.spec.Label.Type {
 	case tidemill.Regression:
 		return float32(2 * r.NormFloat64())
@@ -84,19 +84,19 @@ func (x *subject) label(r *rand.Rand) float32 {
 	return float32(r.IntN(2))
 }
 
-// params returns random parameters, large enough for every part of a model to matter.
-func (x *subject) params(r *rand.Rand, look []engine.Lookup) *engine.Params {
+// randomParams returns random parameters, large enough for every part of a model to matter.
+func (x *modelUnderTest) randomParams(r *rand.Rand, look []engine.Lookup) *engine.Params {
 	p := new(engine.Params)
 	for t, spec := range x.m.Tables() {
-		p.Rows = append(p.Rows, normal(r, len(look[t].Unique)*spec.Dim))
+		p.Rows = append(p.Rows, randomNormals(r, len(look[t].Unique)*spec.Dim))
 	}
 	for _, spec := range x.m.Tensors() {
-		p.Dense = append(p.Dense, normal(r, spec.Len()))
+		p.Dense = append(p.Dense, randomNormals(r, spec.Len()))
 	}
 	return p
 }
 
-func normal(r *rand.Rand, n int) []float32 {
+func randomNormals(r *rand.Rand, n int) []float32 {
 	v := make([]float32, n)
 	for i := range v {
 		v[i] = float32(0.4 * r.NormFloat64())
@@ -104,9 +104,9 @@ func normal(r *rand.Rand, n int) []float32 {
 	return v
 }
 
-// part returns examples [lo, hi) of b as a separate batch. For each table, it also returns the mapping from the part's
+// sliceBatch returns examples [lo, hi) of b as a separate batch. For each table, it also returns the mapping from the part's
 // rows to the rows of b.
-func (x *subject) part(b batch, lo, hi int) (batch, [][]int32) {
+func (x *modelUnderTest) sliceBatch(b batch, lo, hi int) (batch, [][]int32) {
 	in, fields, width := b.in, b.in.Fields, b.in.Width
 	first, last := in.Offsets[lo*fields], in.Offsets[hi*fields]
 	sub := &engine.Inputs{
@@ -142,7 +142,7 @@ type result struct {
 }
 
 // step runs a batch on st, or on a new stepper if st is nil.
-func (x *subject) step(st engine.Stepper, b batch) result {
+func (x *modelUnderTest) step(st engine.Stepper, b batch) result {
 	if st == nil {
 		st = x.m.NewStepper()
 	}

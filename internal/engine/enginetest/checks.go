@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// layout checks that the model's tables, tensors and outputs match the plan.
-func (x *subject) layout(t *testing.T) {
+// checkLayout checks that the model's tables, tensors and outputs match the plan.
+func (x *modelUnderTest) checkLayout(t *testing.T) {
 	want, err := engine.NewPlan(x.spec, x.shape)
 	if err != nil {
 		t.Fatal(err)
@@ -38,9 +38,9 @@ func (x *subject) layout(t *testing.T) {
 	}
 }
 
-// agreement checks that the results of a training step match those of the float64 reference implementation.
-func (x *subject) agreement(t *testing.T, seed uint64) {
-	b := x.batch(t, seed, 10)
+// checkAgainstReference checks that the results of a training step match those of the float64 reference implementation.
+func (x *modelUnderTest) checkAgainstReference(t *testing.T, seed uint64) {
+	b := x.randomBatch(t, seed, 10)
 	switch seed { // also test empty Weights and Values, which mean that all are 1
 	case 2:
 		b.in.Weights = nil
@@ -55,11 +55,11 @@ func (x *subject) agreement(t *testing.T, seed uint64) {
 	}
 	tol := x.suite.Tolerance
 	for i := range b.in.N {
-		pred, loss := ref.example(i)
+		pred, loss := ref.evaluateExample(i)
 		for c, want := range pred {
-			near(t, fmt.Sprintf("prediction %d of example %d", c, i), float64(got.predictions[i*k+c]), want, tol.Value*(1+math.Abs(want)))
+			assertNear(t, fmt.Sprintf("prediction %d of example %d", c, i), float64(got.predictions[i*k+c]), want, tol.Value*(1+math.Abs(want)))
 		}
-		near(t, fmt.Sprintf("loss of example %d", i), float64(got.losses[i]), loss, tol.Value*(1+math.Abs(loss)))
+		assertNear(t, fmt.Sprintf("loss of example %d", i), float64(got.losses[i]), loss, tol.Value*(1+math.Abs(loss)))
 	}
 	for table, spec := range x.m.Tables() {
 		nearAll(t, "gradient of table "+spec.Name, got.rowGrads[table], ref.gradient(ref.rows[table]), tol.Gradient)
@@ -69,10 +69,10 @@ func (x *subject) agreement(t *testing.T, seed uint64) {
 	}
 }
 
-// split checks that a batch's gradient is the sum of the gradients of its parts, weighted by their sizes.
-func (x *subject) split(t *testing.T, seed uint64) {
+// checkSplitBatch checks that a batch's gradient is the sum of the gradients of its parts, weighted by their sizes.
+func (x *modelUnderTest) checkSplitBatch(t *testing.T, seed uint64) {
 	const n = 17
-	b := x.batch(t, seed+100, n)
+	b := x.randomBatch(t, seed+100, n)
 	whole := x.step(nil, b)
 	k := x.m.Outputs()
 	rows, rowMag := make([][]float64, len(whole.rowGrads)), make([][]float64, len(whole.rowGrads))
@@ -86,12 +86,12 @@ func (x *subject) split(t *testing.T, seed uint64) {
 	cuts := []int{0, 1, int(6 + seed), n}
 	for c := range len(cuts) - 1 {
 		lo, hi := cuts[c], cuts[c+1]
-		part, from := x.part(b, lo, hi)
+		part, from := x.sliceBatch(b, lo, hi)
 		r := x.step(nil, part)
 		share := float64(hi-lo) / n
 		for i, p := range r.predictions {
 			want := float64(whole.predictions[lo*k+i])
-			near(t, fmt.Sprintf("prediction %d of part [%d,%d)", i, lo, hi), float64(p), want, x.suite.Tolerance.Value*(1+math.Abs(want)))
+			assertNear(t, fmt.Sprintf("prediction %d of part [%d,%d)", i, lo, hi), float64(p), want, x.suite.Tolerance.Value*(1+math.Abs(want)))
 		}
 		for table, spec := range x.m.Tables() {
 			for i, at := range from[table] {
@@ -117,7 +117,7 @@ func (x *subject) split(t *testing.T, seed uint64) {
 			scale = max(scale, m)
 		}
 		for i := range got {
-			near(t, fmt.Sprintf("%s, value %d", what, i), float64(got[i]), want[i], x.suite.Tolerance.Split*max(scale, 1e-3))
+			assertNear(t, fmt.Sprintf("%s, value %d", what, i), float64(got[i]), want[i], x.suite.Tolerance.Split*max(scale, 1e-3))
 		}
 	}
 	for i, spec := range x.m.Tables() {
@@ -128,26 +128,26 @@ func (x *subject) split(t *testing.T, seed uint64) {
 	}
 }
 
-// predict checks that Predict and Evaluate give the same bits as Step. Predict is called without labels.
-func (x *subject) predict(t *testing.T) {
+// checkPredictMatchesStep checks that Predict and Evaluate give the same bits as Step. Predict is called without labels.
+func (x *modelUnderTest) checkPredictMatchesStep(t *testing.T) {
 	for _, n := range []int{1, 2, 33} {
-		b := x.batch(t, uint64(n), n)
+		b := x.randomBatch(t, uint64(n), n)
 		whole := x.step(nil, b)
 		want := whole.predictions
 		e := x.m.NewStepper().Evaluate(b.in, b.look, b.p)
-		same(t, "evaluated predictions", e.Predictions, want)
-		same(t, "evaluated losses", e.Losses, whole.losses)
+		assertSameBits(t, "evaluated predictions", e.Predictions, want)
+		assertSameBits(t, "evaluated losses", e.Losses, whole.losses)
 		in := *b.in
 		in.Labels, in.Weights = nil, nil
 		dst := make([]float32, len(want))
 		x.m.NewStepper().Predict(dst, &in, b.look, b.p)
-		same(t, "predictions", dst, want)
+		assertSameBits(t, "predictions", dst, want)
 	}
 }
 
-// repeat checks that a batch gives the same bits on a used stepper as on a new one.
-func (x *subject) repeat(t *testing.T) {
-	b, large, small := x.batch(t, 1, 9), x.batch(t, 2, 40), x.batch(t, 3, 1)
+// checkStepperReuse checks that a batch gives the same bits on a used stepper as on a new one.
+func (x *modelUnderTest) checkStepperReuse(t *testing.T) {
+	b, large, small := x.randomBatch(t, 1, 9), x.randomBatch(t, 2, 40), x.randomBatch(t, 3, 1)
 	want := x.step(nil, b)
 	st := x.m.NewStepper()
 	for range 2 {
@@ -159,13 +159,13 @@ func (x *subject) repeat(t *testing.T) {
 	}
 }
 
-// concurrent checks that steppers of one model do not disturb one another.
-func (x *subject) concurrent(t *testing.T) {
+// checkConcurrentSteppers checks that steppers of one model do not disturb one another.
+func (x *modelUnderTest) checkConcurrentSteppers(t *testing.T) {
 	const workers = 4
 	var batches [workers]batch
 	var want, got [workers]result
 	for i := range batches {
-		batches[i] = x.batch(t, uint64(i), 5+3*i)
+		batches[i] = x.randomBatch(t, uint64(i), 5+3*i)
 		want[i] = x.step(nil, batches[i])
 	}
 	var wg sync.WaitGroup
@@ -183,9 +183,9 @@ func (x *subject) concurrent(t *testing.T) {
 	}
 }
 
-// weights checks that an example of weight 0 changes no gradient, whatever its label.
-func (x *subject) weights(t *testing.T) {
-	b := x.batch(t, 5, 8)
+// checkZeroWeight checks that an example of weight 0 changes no gradient, whatever its label.
+func (x *modelUnderTest) checkZeroWeight(t *testing.T) {
+	b := x.randomBatch(t, 5, 8)
 	b.in.Weights[3] = 0
 	want := x.step(nil, b)
 	b.in.Labels[3] = 1 - b.in.Labels[3]
@@ -209,12 +209,12 @@ func (x *subject) weights(t *testing.T) {
 	}
 }
 
-// empty checks that an empty batch gives no predictions and only zero gradients, even on a stepper that has just
+// checkEmptyBatch checks that an empty batch gives no predictions and only zero gradients, even on a stepper that has just
 // computed a non-empty batch.
-func (x *subject) empty(t *testing.T) {
+func (x *modelUnderTest) checkEmptyBatch(t *testing.T) {
 	st := x.m.NewStepper()
-	x.step(st, x.batch(t, 1, 7))
-	b := x.batch(t, 1, 0)
+	x.step(st, x.randomBatch(t, 1, 7))
+	b := x.randomBatch(t, 1, 0)
 	st.Predict(nil, b.in, b.look, b.p)
 	r := x.step(st, b)
 	if len(r.predictions) != 0 || len(r.losses) != 0 {

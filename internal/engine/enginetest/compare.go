@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// near fails the test if got differs from want by more than tolerance.
-func near(t *testing.T, what string, got, want, tolerance float64) {
+// assertNear fails the test if got differs from want by more than tolerance.
+func assertNear(t *testing.T, what string, got, want, tolerance float64) {
 	t.Helper()
 	if !(math.Abs(got-want) <= tolerance) {
 		t.Errorf("%s is %v, want %v within %.2g", what, got, want, tolerance)
@@ -26,12 +26,12 @@ func nearAll(t *testing.T, what string, got []float32, want []float64, relative 
 		scale = max(scale, math.Abs(w))
 	}
 	for i := range got {
-		near(t, fmt.Sprintf("%s, value %d", what, i), float64(got[i]), want[i], relative*max(scale, 1e-2))
+		assertNear(t, fmt.Sprintf("%s, value %d", what, i), float64(got[i]), want[i], relative*max(scale, 1e-2))
 	}
 }
 
-// same fails the test at the first value whose bits differ.
-func same(t *testing.T, what string, got, want []float32) {
+// assertSameBits fails the test at the first value whose bits differ.
+func assertSameBits(t *testing.T, what string, got, want []float32) {
 	t.Helper()
 	if len(got) != len(want) {
 		t.Errorf("%s: %d values, want %d", what, len(got), len(want))
@@ -62,12 +62,12 @@ func sameValues(t *testing.T, what string, got, want []float32) {
 
 func sameResult(t *testing.T, got, want result) {
 	t.Helper()
-	same(t, "predictions", got.predictions, want.predictions)
-	same(t, "losses", got.losses, want.losses)
+	assertSameBits(t, "predictions", got.predictions, want.predictions)
+	assertSameBits(t, "losses", got.losses, want.losses)
 	for i := range want.rowGrads {
-		same(t, "gradient of a table", got.rowGrads[i], want.rowGrads[i])
+		assertSameBits(t, "gradient of a table", got.rowGrads[i], want.rowGrads[i])
 	}
 	for i := range want.denseGrads {
-		same(t, "gradient of a tensor", got.denseGrads[i], want.denseGrads[i])
+		assertSameBits(t, "gradient of a tensor", got.denseGrads[i], want.denseGrads[i])
 	}
 }

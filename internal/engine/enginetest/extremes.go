@@ -12,7 +12,7 @@ import (
 )
 
 // biasOf returns the values of the bias tensor of b.
-func (x *subject) biasOf(b batch) []float32 {
+func (x *modelUnderTest) biasOf(b batch) []float32 {
 	for k, spec := range x.m.Tensors() {
 		if spec.Name == "bias" {
 			return b.p.Dense[k]
@@ -21,10 +21,10 @@ func (x *subject) biasOf(b batch) []float32 {
 	panic("no tensor bias")
 }
 
-// huge checks that huge scores give finite log losses, and no NaN anywhere.
-func (x *subject) huge(t *testing.T) {
+// checkHugeScores checks that huge scores give finite log losses, and no NaN anywhere.
+func (x *modelUnderTest) checkHugeScores(t *testing.T) {
 	for _, z := range []float32{100, -100, 1e5, -1e5, 1e30, -1e30} {
-		b := x.batch(t, 6, 6)
+		b := x.randomBatch(t, 6, 6)
 		for c := range x.biasOf(b) {
 			x.biasOf(b)[c] = z * float32(1-c)
 		}
@@ -56,12 +56,12 @@ func (x *subject) huge(t *testing.T) {
 	}
 }
 
-// nan checks that a NaN in a parameter shows up in the losses of the examples that use it,
+// checkNaNParameter checks that a NaN in a parameter shows up in the losses of the examples that use it,
 // and in no others.
-func (x *subject) nan(t *testing.T) {
+func (x *modelUnderTest) checkNaNParameter(t *testing.T) {
 	nan := float32(math.NaN())
 	for k, spec := range x.m.Tensors() {
-		b := x.batch(t, 7, 6)
+		b := x.randomBatch(t, 7, 6)
 		for i := range b.p.Dense[k] {
 			b.p.Dense[k][i] = nan
 		}
@@ -73,7 +73,7 @@ func (x *subject) nan(t *testing.T) {
 		}
 	}
 	for table, spec := range x.m.Tables() {
-		b := x.batch(t, 8, 6)
+		b := x.randomBatch(t, 8, 6)
 		if len(b.look[table].Unique) == 0 {
 			t.Fatalf("table %s has no rows", spec.Name)
 		}
@@ -91,10 +91,10 @@ func (x *subject) nan(t *testing.T) {
 	}
 }
 
-// classes checks that an invalid class label gives a NaN loss for that example only.
-func (x *subject) classes(t *testing.T) {
+// checkInvalidClass checks that an invalid class label gives a NaN loss for that example only.
+func (x *modelUnderTest) checkInvalidClass(t *testing.T) {
 	for _, label := range []float32{-1, 3, 0.5, 1e30, float32(math.NaN()), float32(math.Inf(1))} {
-		b := x.batch(t, 9, 4)
+		b := x.randomBatch(t, 9, 4)
 		b.in.Labels[2] = label
 		r := x.step(nil, b)
 		for i, l := range r.losses {
@@ -110,14 +110,14 @@ func (x *subject) classes(t *testing.T) {
 	}
 }
 
-// readonly checks that inputs, lookups and parameters are only read.
-func (x *subject) readonly(t *testing.T) {
-	b, before := x.batch(t, 10, 12), x.batch(t, 10, 12)
+// checkInputsUnchanged checks that inputs, lookups and parameters are only read.
+func (x *modelUnderTest) checkInputsUnchanged(t *testing.T) {
+	b, before := x.randomBatch(t, 10, 12), x.randomBatch(t, 10, 12)
 	x.step(nil, b)
-	same(t, "dense inputs", b.in.Dense, before.in.Dense)
-	same(t, "values", b.in.Values, before.in.Values)
-	same(t, "labels", b.in.Labels, before.in.Labels)
-	same(t, "weights", b.in.Weights, before.in.Weights)
+	assertSameBits(t, "dense inputs", b.in.Dense, before.in.Dense)
+	assertSameBits(t, "values", b.in.Values, before.in.Values)
+	assertSameBits(t, "labels", b.in.Labels, before.in.Labels)
+	assertSameBits(t, "weights", b.in.Weights, before.in.Weights)
 	if !slices.Equal(b.in.IDs, before.in.IDs) || !slices.Equal(b.in.Offsets, before.in.Offsets) {
 		t.Error("ids or offsets changed")
 	}
@@ -125,16 +125,16 @@ func (x *subject) readonly(t *testing.T) {
 		if !slices.Equal(b.look[i].Unique, before.look[i].Unique) || !slices.Equal(b.look[i].Index, before.look[i].Index) {
 			t.Errorf("lookup %d changed", i)
 		}
-		same(t, "rows", b.p.Rows[i], before.p.Rows[i])
+		assertSameBits(t, "rows", b.p.Rows[i], before.p.Rows[i])
 	}
 	for i := range b.p.Dense {
-		same(t, "tensor", b.p.Dense[i], before.p.Dense[i])
+		assertSameBits(t, "tensor", b.p.Dense[i], before.p.Dense[i])
 	}
 }
 
-// allocations checks that steps allocate nothing once the buffers have grown.
-func (x *subject) allocations(t *testing.T) {
-	large, small := x.batch(t, 11, 30), x.batch(t, 12, 1)
+// checkNoAllocations checks that steps allocate nothing once the buffers have grown.
+func (x *modelUnderTest) checkNoAllocations(t *testing.T) {
+	large, small := x.randomBatch(t, 11, 30), x.randomBatch(t, 12, 1)
 	st := x.m.NewStepper()
 	dst := make([]float32, large.in.N*x.m.Outputs())
 	run := func() {
@@ -145,7 +145,7 @@ func (x *subject) allocations(t *testing.T) {
 	}
 	run()
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	finalize()
+	waitForFinalizers()
 	// The last finalizers may still be running, and AllocsPerRun counts the whole process. A step that allocates does
 	// so every time, so take the minimum of several measurements.
 	runs := testrun.Size(2, 20)
@@ -159,10 +159,10 @@ func (x *subject) allocations(t *testing.T) {
 	t.Errorf("%v allocations in four steps", n)
 }
 
-// finalize waits for the finalizers of objects left by earlier tests, because they allocate and AllocsPerRun counts the
+// waitForFinalizers waits for the finalizers of objects left by earlier tests, because they allocate and AllocsPerRun counts the
 // whole process. It runs several collections, since each frees one link of a chain: a TensorFlow stepper holds a
 // session, the session holds a graph, and closing either creates a status.
-func finalize() {
+func waitForFinalizers() {
 	const generations = 5
 	for range generations {
 		done := make(chan struct{})

@@ -11,7 +11,7 @@ import (
 // reference computes engine.Plan's formulas naively in float64. It visits feature pairs one by one, and finds
 // parameters by the names of their tables and tensors.
 type reference struct {
-	*subject
+	*modelUnderTest
 	in    *engine.Inputs
 	look  []engine.Lookup
 	rows  [][]float64
@@ -23,18 +23,18 @@ type reference struct {
 	dropping bool
 }
 
-func (x *subject) reference(b batch) *reference {
-	r := &reference{subject: x, in: b.in, look: b.look, tables: x.m.Tables(), tensors: x.m.Tensors()}
+func (x *modelUnderTest) reference(b batch) *reference {
+	r := &reference{modelUnderTest: x, in: b.in, look: b.look, tables: x.m.Tables(), tensors: x.m.Tensors()}
 	for _, v := range b.p.Rows {
-		r.rows = append(r.rows, widen(v))
+		r.rows = append(r.rows, toFloat64s(v))
 	}
 	for _, v := range b.p.Dense {
-		r.dense = append(r.dense, widen(v))
+		r.dense = append(r.dense, toFloat64s(v))
 	}
 	return r
 }
 
-func widen(s []float32) []float64 {
+func toFloat64s(s []float32) []float64 {
 	w := make([]float64, len(s))
 	for i, v := range s {
 		w[i] = float64(v)
@@ -75,40 +75,40 @@ func (r *reference) scores(i int) []float64 {
 	z := append([]float64{}, r.tensor("bias")...)
 	switch a := r.spec.Architecture; a.Kind {
 	case tidemill.Linear, tidemill.Logistic, tidemill.Softmax:
-		r.linear(z, i, "weights")
+		r.addLinearTerms(z, i, "weights")
 	case tidemill.FM:
-		r.linear(z, i, "factors")
-		r.pairs(z, i)
+		r.addLinearTerms(z, i, "factors")
+		r.addPairwiseTerms(z, i)
 	case tidemill.MLP:
-		r.perceptron(z, i, r.embedded(i, "embeddings", 0, a.Dim, func(int) bool { return true }))
+		r.addPerceptronScores(z, i, r.perceptronInput(i, "embeddings", 0, a.Dim, func(int) bool { return true }))
 	case tidemill.WideDeep:
-		r.linear(z, i, "wide")
-		r.perceptron(z, i, r.embedded(i, "embeddings", 0, a.Dim, func(f int) bool { return !r.shape.IsCross[f] }))
+		r.addLinearTerms(z, i, "wide")
+		r.addPerceptronScores(z, i, r.perceptronInput(i, "embeddings", 0, a.Dim, func(f int) bool { return !r.shape.IsCross[f] }))
 	case tidemill.DeepFM:
-		r.linear(z, i, "factors")
-		r.pairs(z, i)
-		r.perceptron(z, i, r.embedded(i, "factors", k, k*a.Dim, func(int) bool { return true }))
+		r.addLinearTerms(z, i, "factors")
+		r.addPairwiseTerms(z, i)
+		r.addPerceptronScores(z, i, r.perceptronInput(i, "factors", k, k*a.Dim, func(int) bool { return true }))
 	case tidemill.DLRM:
-		r.perceptron(z, i, r.interactions(i))
+		r.addPerceptronScores(z, i, r.dlrmInteractions(i))
 	case tidemill.DCN:
-		x := r.embedded(i, "embeddings", 0, a.Dim, func(int) bool { return true })
-		r.perceptron(z, i, x)
-		r.crossed(z, x)
+		x := r.perceptronInput(i, "embeddings", 0, a.Dim, func(int) bool { return true })
+		r.addPerceptronScores(z, i, x)
+		r.addCrossLayers(z, x)
 	}
 	return z
 }
 
-// occurrences calls f with the row and the value of each id of a field of example i, after attention.
-func (r *reference) occurrences(i, field int, table string, f func(row []float64, x float64)) {
+// forEachID calls f with the row and the value of each id of a field of example i, after attention.
+func (r *reference) forEachID(i, field int, table string, f func(row []float64, x float64)) {
 	at := i*r.in.Fields + field
 	for k, a := range r.shape.Attended {
 		switch field {
 		case a.Field:
-			pooled, _ := r.attend(i, k, table)
+			pooled, _ := r.poolWithAttention(i, k, table)
 			f(pooled, 1)
 			return
 		case a.Strength:
-			_, strength := r.attend(i, k, table)
+			_, strength := r.poolWithAttention(i, k, table)
 			f(r.row(table, r.in.Offsets[at]), strength)
 			return
 		}
@@ -122,8 +122,8 @@ func (r *reference) occurrences(i, field int, table string, f func(row []float64
 	}
 }
 
-// attend returns the pooled row of example i's k-th attended field in the given table, and the strength of the match.
-func (r *reference) attend(i, k int, table string) (pooled []float64, strength float64) {
+// poolWithAttention returns the pooled row of example i's k-th attended field in the given table, and the strength of the match.
+func (r *reference) poolWithAttention(i, k int, table string) (pooled []float64, strength float64) {
 	a, offsets := r.shape.Attended[k], r.in.Offsets[i*r.in.Fields:]
 	embedding := func(j int32) []float64 {
 		if kind := r.spec.Architecture.Kind; kind == tidemill.FM || kind == tidemill.DeepFM {
@@ -159,9 +159,9 @@ func (r *reference) attend(i, k int, table string) (pooled []float64, strength f
 	return pooled, math.Log(total / float64(n))
 }
 
-func (r *reference) linear(z []float64, i int, table string) {
+func (r *reference) addLinearTerms(z []float64, i int, table string) {
 	for f := range r.in.Fields {
-		r.occurrences(i, f, table, func(row []float64, x float64) {
+		r.forEachID(i, f, table, func(row []float64, x float64) {
 			for c := range z {
 				z[c] += x * row[c]
 			}
@@ -174,11 +174,11 @@ func (r *reference) linear(z []float64, i int, table string) {
 	}
 }
 
-func (r *reference) pairs(z []float64, i int) {
+func (r *reference) addPairwiseTerms(z []float64, i int) {
 	k, dim := len(z), r.spec.Architecture.Dim
 	var all []feature
 	for f := range r.in.Fields {
-		r.occurrences(i, f, "factors", func(row []float64, x float64) {
+		r.forEachID(i, f, "factors", func(row []float64, x float64) {
 			all = append(all, feature{x, row[k:]})
 		})
 	}
@@ -196,11 +196,11 @@ func (r *reference) pairs(z []float64, i int) {
 	}
 }
 
-// sum pools field f of example i. It returns Σⱼ xⱼ·r[skip:skip+dim] over the field's ids, where xⱼ is an id's value and
+// poolField pools field f of example i. It returns Σⱼ xⱼ·r[skip:skip+dim] over the field's ids, where xⱼ is an id's value and
 // r its row in the named table.
-func (r *reference) sum(i, f int, table string, skip, dim int) []float64 {
+func (r *reference) poolField(i, f int, table string, skip, dim int) []float64 {
 	sum := make([]float64, dim)
-	r.occurrences(i, f, table, func(row []float64, x float64) {
+	r.forEachID(i, f, table, func(row []float64, x float64) {
 		for d := range sum {
 			sum[d] += x * row[skip+d]
 		}
@@ -208,25 +208,25 @@ func (r *reference) sum(i, f int, table string, skip, dim int) []float64 {
 	return sum
 }
 
-// numbers returns the dense numbers of example i.
-func (r *reference) numbers(i int) []float64 {
-	return widen(r.in.Dense[i*r.in.Width : (i+1)*r.in.Width])
+// denseNumbers returns the dense numbers of example i.
+func (r *reference) denseNumbers(i int) []float64 {
+	return toFloat64s(r.in.Dense[i*r.in.Width : (i+1)*r.in.Width])
 }
 
-// embedded returns the perceptron's input for example i: the pooled embedding of each selected field, followed by the
+// perceptronInput returns the perceptron's input for example i: the pooled embedding of each selected field, followed by the
 // dense numbers.
-func (r *reference) embedded(i int, table string, skip, dim int, uses func(f int) bool) []float64 {
+func (r *reference) perceptronInput(i int, table string, skip, dim int, uses func(f int) bool) []float64 {
 	var h []float64
 	for f := range r.in.Fields {
 		if uses(f) {
-			h = append(h, r.sum(i, f, table, skip, dim)...)
+			h = append(h, r.poolField(i, f, table, skip, dim)...)
 		}
 	}
-	return append(h, r.numbers(i)...)
+	return append(h, r.denseNumbers(i)...)
 }
 
-// times returns h·W + b for the named tensors. If bias is "", no bias is added.
-func (r *reference) times(h []float64, weight, bias string) []float64 {
+// applyDenseLayer returns h·W + b for the named tensors. If bias is "", no bias is added.
+func (r *reference) applyDenseLayer(h []float64, weight, bias string) []float64 {
 	w := r.tensor(weight)
 	y := make([]float64, len(w)/len(h))
 	if bias != "" {
@@ -240,15 +240,15 @@ func (r *reference) times(h []float64, weight, bias string) []float64 {
 	return y
 }
 
-// interactions returns the input of DLRM's top layers.
-func (r *reference) interactions(i int) []float64 {
+// dlrmInteractions returns the input of DLRM's top layers.
+func (r *reference) dlrmInteractions(i int) []float64 {
 	var vectors [][]float64
 	var h []float64
 	if r.in.Width > 0 {
-		v := r.numbers(i)
+		v := r.denseNumbers(i)
 		for n := range len(r.spec.Architecture.Bottom) + 1 {
 			name := fmt.Sprintf("bottom%d", n+1)
-			v = r.times(v, name, name+"_bias")
+			v = r.applyDenseLayer(v, name, name+"_bias")
 			for u := range v {
 				v[u] = max(0, v[u])
 			}
@@ -256,7 +256,7 @@ func (r *reference) interactions(i int) []float64 {
 		vectors, h = append(vectors, v), append(h, v...)
 	}
 	for f := range r.in.Fields {
-		vectors = append(vectors, r.sum(i, f, "embeddings", 0, r.spec.Architecture.Dim))
+		vectors = append(vectors, r.poolField(i, f, "embeddings", 0, r.spec.Architecture.Dim))
 	}
 	for b := range vectors {
 		for a := range b {
@@ -270,16 +270,16 @@ func (r *reference) interactions(i int) []float64 {
 	return h
 }
 
-// crossed applies DCN's cross layers to x0 and adds their output to the scores z.
-func (r *reference) crossed(z, x0 []float64) {
+// addCrossLayers applies DCN's cross layers to x0 and adds their output to the scores z.
+func (r *reference) addCrossLayers(z, x0 []float64) {
 	x := x0
 	for l := range r.spec.Architecture.CrossLayers {
 		name := fmt.Sprintf("cross%d", l+1)
 		var t []float64
 		if r.spec.Architecture.Rank == 0 {
-			t = r.times(x, name, name+"_bias")
+			t = r.applyDenseLayer(x, name, name+"_bias")
 		} else {
-			t = r.times(r.times(x, name+"_left", ""), name+"_right", name+"_bias")
+			t = r.applyDenseLayer(r.applyDenseLayer(x, name+"_left", ""), name+"_right", name+"_bias")
 		}
 		next := make([]float64, len(x))
 		for i := range next {
@@ -287,16 +287,16 @@ func (r *reference) crossed(z, x0 []float64) {
 		}
 		x = next
 	}
-	for c, v := range r.times(x, "cross_head", "") {
+	for c, v := range r.applyDenseLayer(x, "cross_head", "") {
 		z[c] += v
 	}
 }
 
-func (r *reference) perceptron(z []float64, i int, h []float64) {
+func (r *reference) addPerceptronScores(z []float64, i int, h []float64) {
 	a := &r.spec.Architecture
 	for layer := range a.Hidden {
 		name := fmt.Sprintf("hidden%d", layer+1)
-		y := r.times(h, name, name+"_bias")
+		y := r.applyDenseLayer(h, name, name+"_bias")
 		if a.LayerNorm {
 			var mean, variance float64
 			for _, v := range y {
@@ -320,13 +320,13 @@ func (r *reference) perceptron(z []float64, i int, h []float64) {
 		}
 		h = y
 	}
-	for c, v := range r.times(h, "head", "") {
+	for c, v := range r.applyDenseLayer(h, "head", "") {
 		z[c] += v
 	}
 }
 
-// example returns the predictions and the loss of example i.
-func (r *reference) example(i int) (pred []float64, loss float64) {
+// evaluateExample returns the predictions and the loss of example i.
+func (r *reference) evaluateExample(i int) (pred []float64, loss float64) {
 	z := r.scores(i)
 	y := float64(r.in.Labels[i])
 	switch r.spec.Architecture.Loss {
@@ -354,13 +354,13 @@ func (r *reference) example(i int) (pred []float64, loss float64) {
 	}
 }
 
-// total returns the training loss Σ wᵢ·lossᵢ / N, with dropout applied.
-func (r *reference) total() float64 {
+// totalLoss returns the training loss Σ wᵢ·lossᵢ / N, with dropout applied.
+func (r *reference) totalLoss() float64 {
 	r.dropping = true
 	defer func() { r.dropping = false }()
 	var sum float64
 	for i := range r.in.N {
-		_, loss := r.example(i)
+		_, loss := r.evaluateExample(i)
 		w := 1.0
 		if len(r.in.Weights) > 0 {
 			w = float64(r.in.Weights[i])
@@ -376,9 +376,9 @@ func (r *reference) gradient(values []float64) []float64 {
 	g := make([]float64, len(values))
 	for i, v := range values {
 		values[i] = v + h
-		up := r.total()
+		up := r.totalLoss()
 		values[i] = v - h
-		g[i] = (up - r.total()) / (2 * h)
+		g[i] = (up - r.totalLoss()) / (2 * h)
 		values[i] = v
 	}
 	return g

@@ -43,39 +43,39 @@ func (s Suite) Run(t *testing.T) {
 	tol.Value = cmp.Or(tol.Value, 1e-5)
 	tol.Gradient = cmp.Or(tol.Gradient, 1e-5)
 	tol.Split = cmp.Or(tol.Split, 4e-6)
-	t.Run("refusals", s.refusals)
+	t.Run("refusals", s.checkInvalidSpecs)
 	for _, c := range cases() {
 		if s.Kinds != nil && !slices.Contains(s.Kinds, c.spec.Architecture.Kind) || len(c.shape.Attended) > 0 && !s.Attention {
 			continue
 		}
-		t.Run(c.name, func(t *testing.T) { s.model(t, c) })
+		t.Run(c.name, func(t *testing.T) { s.checkModel(t, c) })
 	}
 }
 
-func (s Suite) model(t *testing.T, c testCase) {
+func (s Suite) checkModel(t *testing.T, c testCase) {
 	m, err := s.Compile(c.spec, c.shape)
 	if err != nil {
 		t.Fatal(err)
 	}
-	x := &subject{suite: s, testCase: c, m: m}
-	t.Run("layout", x.layout)
+	x := &modelUnderTest{suite: s, testCase: c, m: m}
+	t.Run("layout", x.checkLayout)
 	for seed := uint64(1); seed <= testrun.Size[uint64](1, 3); seed++ {
-		t.Run(fmt.Sprintf("reference/seed=%d", seed), func(t *testing.T) { x.agreement(t, seed) })
-		t.Run(fmt.Sprintf("split/seed=%d", seed), func(t *testing.T) { x.split(t, seed) })
+		t.Run(fmt.Sprintf("reference/seed=%d", seed), func(t *testing.T) { x.checkAgainstReference(t, seed) })
+		t.Run(fmt.Sprintf("split/seed=%d", seed), func(t *testing.T) { x.checkSplitBatch(t, seed) })
 	}
-	t.Run("predict", x.predict)
-	t.Run("repeat", x.repeat)
-	t.Run("concurrent", x.concurrent)
-	t.Run("weights", x.weights)
-	t.Run("empty", x.empty)
-	t.Run("huge", x.huge)
-	t.Run("nan", x.nan)
+	t.Run("predict", x.checkPredictMatchesStep)
+	t.Run("repeat", x.checkStepperReuse)
+	t.Run("concurrent", x.checkConcurrentSteppers)
+	t.Run("weights", x.checkZeroWeight)
+	t.Run("empty", x.checkEmptyBatch)
+	t.Run("huge", x.checkHugeScores)
+	t.Run("nan", x.checkNaNParameter)
 	if c.spec.Label.Type == tidemill.Multiclass {
-		t.Run("classes", x.classes)
+		t.Run("classes", x.checkInvalidClass)
 	}
-	t.Run("readonly", x.readonly)
+	t.Run("readonly", x.checkInputsUnchanged)
 	if !s.Allocates {
-		t.Run("allocations", x.allocations)
+		t.Run("allocations", x.checkNoAllocations)
 	}
 }
 
@@ -129,7 +129,7 @@ func cases() []testCase {
 		for i, h := range k.heads {
 			for j, sh := range shapes {
 				// by default each loss is tested with only one feature shape, in rotation
-				if !testrun.Long() && i%len(shapes) != j {
+				if !testrun.IsLong() && i%len(shapes) != j {
 					continue
 				}
 				shape := sh.Shape
@@ -168,15 +168,15 @@ func rankingCases() []testCase {
 			Label:        tidemill.LabelSpec{Type: tidemill.Binary},
 			Architecture: tidemill.Architecture{Kind: kind, Loss: engine.LossLogistic, Dim: 3, Hidden: []int{5, 4}, Bottom: []int{4}, CrossLayers: 2},
 		}
-		if testrun.Long() || kind == tidemill.Logistic || kind == tidemill.DeepFM || kind == tidemill.DLRM {
+		if testrun.IsLong() || kind == tidemill.Logistic || kind == tidemill.DeepFM || kind == tidemill.DLRM {
 			all = append(all, c)
 		}
-		if !engine.Embeds(kind) {
+		if !engine.HasEmbeddings(kind) {
 			continue
 		}
 		c.name = kind + "/binary-logistic/attention"
 		c.shape = engine.Shape{Fields: 6, Width: 1, IsCross: []bool{false, false, true, false, false, false}, Outputs: 1}
-		c.shape.Attended = []engine.Attended{{Field: 0, Target: 1, Strength: 4, Max: 3}, {Field: 3, Target: 1, Strength: 5, Max: 4}}
+		c.shape.Attended = []engine.AttentionField{{Field: 0, Target: 1, Strength: 4, Max: 3}, {Field: 3, Target: 1, Strength: 5, Max: 4}}
 		all = append(all, c)
 		if kind == tidemill.DeepFM {
 			classes := *c.spec
@@ -189,8 +189,8 @@ func rankingCases() []testCase {
 	return all
 }
 
-// refusals checks that invalid specs are rejected with ErrInvalid.
-func (s Suite) refusals(t *testing.T) {
+// checkInvalidSpecs checks that invalid specs are rejected with ErrInvalid.
+func (s Suite) checkInvalidSpecs(t *testing.T) {
 	shape := engine.Shape{Fields: 1, Width: 1, IsCross: []bool{true}, FieldNames: []string{"x"}, Outputs: 1}
 	wide := shape
 	wide.Width = 0

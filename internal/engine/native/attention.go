@@ -5,11 +5,11 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// attentive implements engine.Attention by wrapping an inner stepper that has no attention. It rewrites the caller's
+// attentionStepper implements engine.Attention by wrapping an inner stepper that has no attention. It rewrites the caller's
 // (outer) batch into an inner batch, whose tables hold only the rows that this batch uses. There, each attended field
 // and each match-strength field has one precomputed row per example. The gradients of these rows are then
 // backpropagated to the original rows.
-type attentive struct {
+type attentionStepper struct {
 	inner *stepper
 	plan  *engine.Plan
 	level kernel.Level
@@ -36,7 +36,7 @@ type attentive struct {
 
 	dscores []float32 // gradient of the score sⱼ of each id in the outer batch
 
-	poolTask, scoreTask func(ln *lane, task int) // tasks that each process examplesPerTask examples
+	poolTask, scoreTask func(ln *goroutineScratch, task int) // tasks that each process examplesPerTask examples
 
 	res engine.Result
 }
@@ -49,9 +49,9 @@ type innerTable struct {
 	copied []int32 // outer rows that have an inner row, in the order of the inner rows
 }
 
-func newAttentive(inner *stepper) *attentive {
+func newAttentive(inner *stepper) *attentionStepper {
 	p := inner.plan
-	s := &attentive{
+	s := &attentionStepper{
 		inner: inner, plan: p, level: inner.level, of: make([]int, p.Shape.Fields),
 		look: make([]engine.Lookup, len(p.Tables)), tables: make([]innerTable, len(p.Tables)),
 	}
@@ -65,44 +65,46 @@ func newAttentive(inner *stepper) *attentive {
 		s.first = append(s.first, positions)
 		positions += a.Max
 	}
-	task := func(f func(*lane, history)) func(*lane, int) {
-		return func(ln *lane, k int) { s.histories(ln, k*examplesPerTask, min(s.from.N, (k+1)*examplesPerTask), f) }
+	task := func(f func(*goroutineScratch, history)) func(*goroutineScratch, int) {
+		return func(ln *goroutineScratch, k int) {
+			s.forEachHistory(ln, k*examplesPerTask, min(s.from.N, (k+1)*examplesPerTask), f)
+		}
 	}
 	s.poolTask, s.scoreTask = task(s.pool), task(s.scoreGrad)
 	return s
 }
 
 // Predict implements engine.Stepper.
-func (s *attentive) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
+func (s *attentionStepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	s.forward(in, look, p)
 	s.inner.Predict(dst, &s.in, s.look, &s.params)
 }
 
 // Evaluate implements engine.Stepper.
-func (s *attentive) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
+func (s *attentionStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	s.forward(in, look, p)
-	return s.result(s.inner.Evaluate(&s.in, s.look, &s.params))
+	return s.withOuterGradients(s.inner.Evaluate(&s.in, s.look, &s.params))
 }
 
 // Step implements engine.Stepper.
-func (s *attentive) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
+func (s *attentionStepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	s.forward(in, look, p)
 	s.got = s.inner.Step(&s.in, s.look, &s.params)
 	s.backward()
-	return s.result(s.got)
+	return s.withOuterGradients(s.got)
 }
 
 // Err implements engine.Stepper. It always returns nil.
-func (s *attentive) Err() error { return nil }
+func (s *attentionStepper) Err() error { return nil }
 
-// result returns the inner result r, with its row gradients replaced by those of the outer rows.
-func (s *attentive) result(r *engine.Result) *engine.Result {
+// withOuterGradients returns the inner result r, with its row gradients replaced by those of the outer rows.
+func (s *attentionStepper) withOuterGradients(r *engine.Result) *engine.Result {
 	s.res.Predictions, s.res.Losses, s.res.DenseGrads = r.Predictions, r.Losses, r.DenseGrads
 	return &s.res
 }
 
 // forward builds the inner batch.
-func (s *attentive) forward(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
+func (s *attentionStepper) forward(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	s.plan.MustFit("native", in, look, p)
 	s.from, s.outer, s.p = in, look, p
 	s.layInputs(in)
@@ -122,14 +124,14 @@ const (
 )
 
 // inParallel runs a task for all examples.
-func (s *attentive) inParallel(task func(*lane, int)) {
+func (s *attentionStepper) inParallel(task func(*goroutineScratch, int)) {
 	s.inner.runner.cores.Enter()
 	defer s.inner.runner.cores.Leave()
 	s.inner.runner.run((s.from.N+examplesPerTask-1)/examplesPerTask, len(s.from.IDs) < parallelIDs, task)
 }
 
-// histories calls f for each non-empty history of examples [lo, hi).
-func (s *attentive) histories(ln *lane, lo, hi int, f func(*lane, history)) {
+// forEachHistory calls f for each non-empty history of examples [lo, hi).
+func (s *attentionStepper) forEachHistory(ln *goroutineScratch, lo, hi int, f func(*goroutineScratch, history)) {
 	for i := lo; i < hi; i++ {
 		for k := range s.first {
 			if h := s.historyOf(s.from, i, k); h.lo < h.hi {
@@ -141,7 +143,7 @@ func (s *attentive) histories(ln *lane, lo, hi int, f func(*lane, history)) {
 
 // layInputs copies the caller's inputs for the wrapped stepper, with a single id in each field that attention replaces.
 // The ids themselves are left unset, because the wrapped stepper only counts them.
-func (s *attentive) layInputs(in *engine.Inputs) {
+func (s *attentionStepper) layInputs(in *engine.Inputs) {
 	ids, values, offsets := s.in.IDs, s.in.Values[:0], append(s.in.Offsets[:0], 0)
 	n, at := int32(0), 0
 	for range in.N {
@@ -169,7 +171,7 @@ func (s *attentive) layInputs(in *engine.Inputs) {
 
 // layTable fills the inner lookup of table t and copies the rows that attention does not change. It clears the rows
 // that attention computes.
-func (s *attentive) layTable(t int, in *engine.Inputs, look *engine.Lookup, rows []float32) {
+func (s *attentionStepper) layTable(t int, in *engine.Inputs, look *engine.Lookup, rows []float32) {
 	x, dim, fields := &s.tables[t], s.plan.Tables[t].Dim, s.plan.Shape.Attended
 	made := 2 * in.N * len(fields)
 	x.place, x.copied = engine.Sized(x.place, len(look.Unique)), x.copied[:0]
@@ -218,7 +220,7 @@ type history struct {
 	target, strength int32 // positions of the target's id and of the strength field's id
 }
 
-func (s *attentive) historyOf(in *engine.Inputs, i, k int) history {
+func (s *attentionStepper) historyOf(in *engine.Inputs, i, k int) history {
 	a, offsets := &s.plan.Shape.Attended[k], in.Offsets[i*in.Fields:]
 	h := history{k: k, slot: int32(i*len(s.first) + k), lo: offsets[a.Field], target: offsets[a.Target], strength: offsets[a.Strength]}
 	h.hi = min(offsets[a.Field+1], h.lo+int32(a.Max))
@@ -229,25 +231,25 @@ func (s *attentive) historyOf(in *engine.Inputs, i, k int) history {
 }
 
 // embedding returns the part of a row from which relevance is computed. rows may hold parameters or their gradients.
-func (s *attentive) embedding(rows []float32, row int32) []float32 {
+func (s *attentionStepper) embedding(rows []float32, row int32) []float32 {
 	a := s.plan.Attention
 	return rows[int(row)*s.plan.Tables[a.Table].Dim+a.Skip:][:a.Dim]
 }
 
-// keys returns the embeddings of a history's ids. x holds a multiplier for each id.
-func (s *attentive) keys(h history, x []float32) kernel.Rows {
+// historyEmbeddings returns the embeddings of a history's ids. x holds a multiplier for each id.
+func (s *attentionStepper) historyEmbeddings(h history, x []float32) kernel.Rows {
 	a := s.plan.Attention
 	return kernel.Rows{V: s.p.Rows[a.Table][a.Skip:], Index: s.outer[a.Table].Index[h.lo:h.hi], X: x, Stride: s.plan.Tables[a.Table].Dim, Dim: a.Dim}
 }
 
-// pooled returns the rows of a history's ids in table t, with their weights.
-func (s *attentive) pooled(h history, t int) kernel.Rows {
+// weightedHistoryRows returns the rows of a history's ids in table t, with their weights.
+func (s *attentionStepper) weightedHistoryRows(h history, t int) kernel.Rows {
 	dim := s.plan.Tables[t].Dim
 	return kernel.Rows{V: s.p.Rows[t], Index: s.outer[t].Index[h.lo:h.hi], X: s.weights[h.lo:h.hi], Stride: dim, Dim: dim}
 }
 
 // sum adds the rows of r to dst.
-func (s *attentive) sum(ln *lane, dst []float32, r kernel.Rows) {
+func (s *attentionStepper) sum(ln *goroutineScratch, dst []float32, r kernel.Rows) {
 	ln.unused = engine.Sized(ln.unused, r.Dim)
 	clear(ln.unused)
 	s.level.SumFactors(dst, ln.unused, nil, r)
@@ -255,13 +257,13 @@ func (s *attentive) sum(ln *lane, dst []float32, r kernel.Rows) {
 
 // pool computes the attention weights of a history's ids, and then the pooled row and the strength row in each inner
 // table.
-func (s *attentive) pool(ln *lane, h history) {
+func (s *attentionStepper) pool(ln *goroutineScratch, h history) {
 	a, p := s.plan.Attention, s.p
 	ids, target := s.from.IDs[h.lo:h.hi], s.from.IDs[h.target]
 	gamma, beta, positions := p.Dense[a.Weights][2*h.k], p.Dense[a.Weights][2*h.k+1], p.Dense[a.Positions][s.first[h.k]:]
 	weights, dots := s.weights[h.lo:h.hi], s.dots[h.lo:h.hi]
 	clear(dots)
-	s.level.DotRows(dots, s.embedding(p.Rows[a.Table], s.outer[a.Table].Index[h.target]), s.keys(h, nil))
+	s.level.DotRows(dots, s.embedding(p.Rows[a.Table], s.outer[a.Table].Index[h.target]), s.historyEmbeddings(h, nil))
 	for j, id := range ids {
 		weights[j] = float32(gamma*dots[j]) + positions[j]
 		if id == target {
@@ -272,13 +274,13 @@ func (s *attentive) pool(ln *lane, h history) {
 	s.strengths[h.slot] = strength
 	for t := range s.tables {
 		dim := s.plan.Tables[t].Dim
-		s.sum(ln, rowOf(s.params.Rows[t], 2*h.slot, dim), s.pooled(h, t))
+		s.sum(ln, rowOf(s.params.Rows[t], 2*h.slot, dim), s.weightedHistoryRows(h, t))
 		s.level.Axpy(rowOf(s.params.Rows[t], 2*h.slot+1, dim), strength, rowOf(p.Rows[t], s.outer[t].Index[h.strength], dim))
 	}
 }
 
 // backward computes the gradients of the outer rows and of the attention tensors from the inner result.
-func (s *attentive) backward() {
+func (s *attentionStepper) backward() {
 	made := 2 * s.from.N * len(s.first)
 	for t := range s.tables {
 		dim := s.plan.Tables[t].Dim
@@ -292,19 +294,19 @@ func (s *attentive) backward() {
 	s.dscores = engine.Sized(s.dscores, len(s.weights))
 	s.inParallel(s.scoreTask)
 	// Examples share rows, so their gradients are added sequentially.
-	s.histories(s.inner.runner.lanes[0], 0, s.from.N, s.addGrads)
+	s.forEachHistory(s.inner.runner.lanes[0], 0, s.from.N, s.addGrads)
 }
 
 // scoreGrad computes the gradients of a history's scores. If g is the gradient of the pooled row and m that of the
 // strength, the result is softmax(s)ⱼ·(<g, rⱼ - pooled row> + m).
-func (s *attentive) scoreGrad(_ *lane, h history) {
+func (s *attentionStepper) scoreGrad(_ *goroutineScratch, h history) {
 	dscores := s.dscores[h.lo:h.hi]
 	clear(dscores)
 	var common float32
 	for t := range s.tables {
 		dim := s.plan.Tables[t].Dim
 		g, gStrength := rowOf(s.got.RowGrads[t], 2*h.slot, dim), rowOf(s.got.RowGrads[t], 2*h.slot+1, dim)
-		s.level.DotRows(dscores, g, s.pooled(h, t))
+		s.level.DotRows(dscores, g, s.weightedHistoryRows(h, t))
 		common += s.level.Dot(gStrength, rowOf(s.p.Rows[t], s.outer[t].Index[h.strength], dim)) - s.level.Dot(g, rowOf(s.params.Rows[t], 2*h.slot, dim))
 	}
 	for j, w := range s.weights[h.lo:h.hi] {
@@ -314,10 +316,10 @@ func (s *attentive) scoreGrad(_ *lane, h history) {
 
 // addGrads adds one history's contribution to the gradients of the rows that were pooled, and of the parameters that
 // determined its scores.
-func (s *attentive) addGrads(ln *lane, h history) {
+func (s *attentionStepper) addGrads(ln *goroutineScratch, h history) {
 	for t := range s.tables {
 		dim, grads := s.plan.Tables[t].Dim, s.res.RowGrads[t]
-		s.level.ScatterRows(grads, s.pooled(h, t), rowOf(s.got.RowGrads[t], 2*h.slot, dim), 0)
+		s.level.ScatterRows(grads, s.weightedHistoryRows(h, t), rowOf(s.got.RowGrads[t], 2*h.slot, dim), 0)
 		s.level.Axpy(rowOf(grads, s.outer[t].Index[h.strength], dim), s.strengths[h.slot], rowOf(s.got.RowGrads[t], 2*h.slot+1, dim))
 	}
 	a, dscores, ids, id := s.plan.Attention, s.dscores[h.lo:h.hi], s.from.IDs[h.lo:h.hi], s.from.IDs[h.target]
@@ -331,6 +333,6 @@ func (s *attentive) addGrads(ln *lane, h history) {
 	s.level.Add(s.got.DenseGrads[a.Positions][s.first[h.k]:][:len(dscores)], dscores)
 	s.level.Scale(dscores, s.p.Dense[a.Weights][2*h.k])
 	grads, target := s.res.RowGrads[a.Table], s.outer[a.Table].Index[h.target]
-	s.level.ScatterRows(grads[a.Skip:], s.keys(h, dscores), s.embedding(s.p.Rows[a.Table], target), 0)
-	s.sum(ln, s.embedding(grads, target), s.keys(h, dscores))
+	s.level.ScatterRows(grads[a.Skip:], s.historyEmbeddings(h, dscores), s.embedding(s.p.Rows[a.Table], target), 0)
+	s.sum(ln, s.embedding(grads, target), s.historyEmbeddings(h, dscores))
 }

@@ -41,8 +41,8 @@ func (st *crossState) reserve(c *engine.Cross, n, in int) {
 	st.dx = engine.Sized(st.dx, n*in)
 }
 
-// begin prepares the gradient buffers for a block of n examples.
-func (st *crossState) begin(c *engine.Cross, n, in int) {
+// prepareGradients prepares the gradient buffers for a block of n examples.
+func (st *crossState) prepareGradients(c *engine.Cross, n, in int) {
 	for l, layer := range c.Layers {
 		st.layers[l].rightGrad.Reset(st.level, st.precision, in, n)
 		if layer.Rank > 0 {
@@ -55,7 +55,7 @@ func (st *crossState) begin(c *engine.Cross, n, in int) {
 func (s *stepper) planCross(c *engine.Cross, in int) {
 	st := s.cross
 	pack := func(p, turned *kernel.Panels, weight, k, n int) {
-		s.layouts = append(s.layouts, func(*lane) {
+		s.layouts = append(s.layouts, func(*goroutineScratch) {
 			if s.direct {
 				return
 			}
@@ -78,15 +78,15 @@ func (s *stepper) planCross(c *engine.Cross, in int) {
 			s.addWeightGrad(layer.Right, layer.Rank, in, &p.rightGrad, func() (x, g []float32) { return st.u[l], st.dt[l] })
 			s.addWeightGrad(layer.Left, in, layer.Rank, &p.leftGrad, func() (x, g []float32) { return s.crossInput(l), st.du[l] })
 		}
-		s.grads = append(s.grads, func(*lane) {
+		s.grads = append(s.grads, func(*goroutineScratch) {
 			for i := range s.block.n() {
 				s.level.Add(s.res.DenseGrads[layer.Bias], st.dt[l][i*in:(i+1)*in])
 			}
 		})
 	}
-	s.grads = append(s.grads, func(ln *lane) {
+	s.grads = append(s.grads, func(ln *goroutineScratch) {
 		b, k := s.block, s.plan.Outputs
-		ln.gemm.TN(s.res.DenseGrads[c.Head], st.x[len(c.Layers)][:b.n()*in], b.all(s.dscores, k), in, k, b.n())
+		ln.gemm.TN(s.res.DenseGrads[c.Head], st.x[len(c.Layers)][:b.n()*in], b.sliceBatchBuffer(s.dscores, k), in, k, b.n())
 	})
 }
 
@@ -99,7 +99,7 @@ func (s *stepper) crossInput(l int) []float32 {
 }
 
 // multiply writes a·W + bias to c; bias may be nil. weight is the index of tensor W, and p its packed form.
-func (s *stepper) multiply(ln *lane, c, a []float32, p *kernel.Panels, weight int, bias []float32, m, n, k int) {
+func (s *stepper) multiply(ln *goroutineScratch, c, a []float32, p *kernel.Panels, weight int, bias []float32, m, n, k int) {
 	if !s.direct {
 		ln.gemm.Dense(c, a, p, bias, m, false)
 		return
@@ -110,13 +110,13 @@ func (s *stepper) multiply(ln *lane, c, a []float32, p *kernel.Panels, weight in
 			copy(c[i*n:(i+1)*n], bias)
 		}
 	}
-	ln.times(c, a, s.p.Dense[weight], m, n, k)
+	ln.addProduct(c, a, s.p.Dense[weight], m, n, k)
 }
 
 // multiplyT writes a·Wᵀ to c.
-func (s *stepper) multiplyT(ln *lane, c, a []float32, p *kernel.Panels, weight, m, n, k int) {
+func (s *stepper) multiplyT(ln *goroutineScratch, c, a []float32, p *kernel.Panels, weight, m, n, k int) {
 	if !s.direct {
-		ln.gemm.Back(c, a, p, m, nil)
+		ln.gemm.InputGradient(c, a, p, m, nil)
 		return
 	}
 	clear(c)
@@ -125,16 +125,16 @@ func (s *stepper) multiplyT(ln *lane, c, a []float32, p *kernel.Panels, weight, 
 
 // crossForward applies the cross layers to the deep part's input and adds the result to the scores: xₗ₊₁ = x₀ ⊙ t + xₗ;
 // z += x_last·head.
-func (s *stepper) crossForward(ln *lane, sp span, c *engine.Cross, in int) {
+func (s *stepper) crossForward(ln *goroutineScratch, sp span, c *engine.Cross, in int) {
 	st, n := s.cross, sp.n()
-	x0 := sp.rows(s.deep.acts[0], in)
+	x0 := sp.sliceBlockBuffer(s.deep.acts[0], in)
 	for l, layer := range c.Layers {
-		x, t, next := sp.rows(s.crossInput(l), in), sp.rows(st.t[l], in), sp.rows(st.x[l+1], in)
+		x, t, next := sp.sliceBlockBuffer(s.crossInput(l), in), sp.sliceBlockBuffer(st.t[l], in), sp.sliceBlockBuffer(st.x[l+1], in)
 		p, bias := &st.layers[l], s.p.Dense[layer.Bias]
 		if layer.Rank == 0 {
 			s.multiply(ln, t, x, &p.right, layer.Weight, bias, n, in, in)
 		} else {
-			u := sp.rows(st.u[l], layer.Rank)
+			u := sp.sliceBlockBuffer(st.u[l], layer.Rank)
 			s.multiply(ln, u, x, &p.left, layer.Left, nil, n, layer.Rank, in)
 			s.multiply(ln, t, u, &p.right, layer.Right, bias, n, in, layer.Rank)
 		}
@@ -143,21 +143,21 @@ func (s *stepper) crossForward(ln *lane, sp span, c *engine.Cross, in int) {
 		}
 	}
 	k := s.plan.Outputs
-	ln.gemm.NN(sp.all(s.scores, k), sp.rows(st.x[len(c.Layers)], in), s.p.Dense[c.Head], n, k, in)
+	ln.gemm.NN(sp.sliceBatchBuffer(s.scores, k), sp.sliceBlockBuffer(st.x[len(c.Layers)], in), s.p.Dense[c.Head], n, k, in)
 }
 
 // crossBackward backpropagates through the cross layers. If input is true, it also adds to the gradient of the deep
 // part's input. With g the gradient of xₗ₊₁: dt = g ⊙ x₀, dx₀ += g ⊙ t, dxₗ = g + dt·Wᵀ, and likewise through U and V.
 // The tasks of planCross add dW += xₗᵀ·dt and db += Σᵢ dtᵢ.
-func (s *stepper) crossBackward(ln *lane, sp span, c *engine.Cross, in int, input bool) {
+func (s *stepper) crossBackward(ln *goroutineScratch, sp span, c *engine.Cross, in int, input bool) {
 	st, n, k := s.cross, sp.n(), s.plan.Outputs
-	dx, x0 := sp.rows(st.dx, in), sp.rows(s.deep.acts[0], in)
-	dinput := sp.rows(s.deep.grads[0], in)
+	dx, x0 := sp.sliceBlockBuffer(st.dx, in), sp.sliceBlockBuffer(s.deep.acts[0], in)
+	dinput := sp.sliceBlockBuffer(s.deep.grads[0], in)
 	clear(dx)
-	ln.gemm.NT(dx, sp.all(s.dscores, k), s.p.Dense[c.Head], n, in, k)
+	ln.gemm.NT(dx, sp.sliceBatchBuffer(s.dscores, k), s.p.Dense[c.Head], n, in, k)
 	for l := len(c.Layers) - 1; l >= 0; l-- {
 		layer, p := c.Layers[l], &st.layers[l]
-		t, dt := sp.rows(st.t[l], in), sp.rows(st.dt[l], in)
+		t, dt := sp.sliceBlockBuffer(st.t[l], in), sp.sliceBlockBuffer(st.dt[l], in)
 		for i, g := range dx {
 			dt[i] = g * x0[i]
 		}
@@ -175,7 +175,7 @@ func (s *stepper) crossBackward(ln *lane, sp span, c *engine.Cross, in int, inpu
 		if layer.Rank == 0 {
 			s.multiplyT(ln, ln.part, dt, &p.rightT, layer.Weight, n, in, in)
 		} else {
-			du := sp.rows(st.du[l], layer.Rank)
+			du := sp.sliceBlockBuffer(st.du[l], layer.Rank)
 			s.multiplyT(ln, du, dt, &p.rightT, layer.Right, n, layer.Rank, in)
 			if !s.direct {
 				p.leftGrad.PutRows(sp.at, du)

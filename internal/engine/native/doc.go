@@ -10,8 +10,8 @@
 // ascending order. (Products in bfloat16 swap adjacent terms; see kernel.BFloat16.) The result of Predict or Evaluate
 // for a row does not depend on the other rows in the batch.
 //
-// If ids repeat within a batch, Step first sums over the examples that share an id (fold.go), and skips hidden units
-// that are 0 for all examples (active.go). Its results then agree with those of Predict and Evaluate except in the last
+// If ids repeat within a batch, Step first sums over the examples that share an id (fold_first_layer.go), and skips hidden units
+// that are 0 for all examples (active_units.go). Its results then agree with those of Predict and Evaluate except in the last
 // few bits.
 //
 // Non-finite numbers propagate and cause no panic. A NaN parameter or an out-of-range class gives the example a NaN

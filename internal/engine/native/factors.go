@@ -6,7 +6,7 @@ import (
 )
 
 // This file computes a factorisation machine once per distinct id. That is done if the first layer is computed per id
-// too (fold.go), and uses the machine's factors as its embeddings. Let w be an id's linear weight, v its factors, and
+// too (fold_first_layer.go), and uses the machine's factors as its embeddings. Let w be an id's linear weight, v its factors, and
 // S[f] = Σⱼ vⱼ[f] over an example's ids. The logit is then Σⱼ tⱼ + ½ Σ_f S[f]², where t = w - ½ Σ_f v[f]².
 //
 // With D = Σ dz and G = Σ dz·S over the examples that have the id, the gradients are dw = D and dv = G - D·v. Dense
@@ -15,7 +15,7 @@ import (
 
 // sumFactors computes each example's sum of FM factors, S, for the current block. It also computes the terms of the
 // logits that depend on a single id or dense number.
-func (s *stepper) sumFactors(ln *lane, fm *engine.FM) {
+func (s *stepper) sumFactors(ln *goroutineScratch, fm *engine.FM) {
 	n, k, w := s.block.n(), s.plan.Outputs, s.in.Width
 	width := k * fm.Dim
 	sums := s.sums[:n*width]
@@ -23,7 +23,7 @@ func (s *stepper) sumFactors(ln *lane, fm *engine.FM) {
 	clear(sums)
 	clear(s.linear)
 	if w > 0 {
-		x, v := s.block.all(s.in.Dense, w), s.p.Dense[fm.DenseFactors]
+		x, v := s.block.sliceBatchBuffer(s.in.Dense, w), s.p.Dense[fm.DenseFactors]
 		s.squares = engine.Sized(s.squares, n*w)
 		for i, v := range x {
 			s.squares[i] = v * v
@@ -52,8 +52,8 @@ func (s *stepper) sumFactors(ln *lane, fm *engine.FM) {
 
 // addFactors adds the factorisation machine's contribution to a span's scores.
 func (s *stepper) addFactors(sp span, fm *engine.FM) {
-	sums, linear := sp.rows(s.sums, s.plan.Outputs*fm.Dim), sp.rows(s.linear, s.plan.Outputs)
-	scores := sp.all(s.scores, s.plan.Outputs)
+	sums, linear := sp.sliceBlockBuffer(s.sums, s.plan.Outputs*fm.Dim), sp.sliceBlockBuffer(s.linear, s.plan.Outputs)
+	scores := sp.sliceBatchBuffer(s.scores, s.plan.Outputs)
 	for i, z := range linear {
 		of := sums[i*fm.Dim : (i+1)*fm.Dim]
 		scores[i] += z + 0.5*s.level.Dot(of, of)
@@ -63,18 +63,18 @@ func (s *stepper) addFactors(sp span, fm *engine.FM) {
 // scaleFactors multiplies the sums of FM factors, S, by the gradient dz of the corresponding score, for the examples in
 // sp.
 func (s *stepper) scaleFactors(sp span, fm *engine.FM) {
-	sums := sp.rows(s.sums, s.plan.Outputs*fm.Dim)
-	for i, d := range sp.all(s.dscores, s.plan.Outputs) {
+	sums := sp.sliceBlockBuffer(s.sums, s.plan.Outputs*fm.Dim)
+	for i, d := range sp.sliceBatchBuffer(s.dscores, s.plan.Outputs) {
 		s.level.Scale(sums[i*fm.Dim:(i+1)*fm.Dim], d)
 	}
 }
 
-// terms computes the term t that each distinct id of a field adds to a logit.
-func (s *stepper) terms(f *foldedField, fm *engine.FM) {
+// computeIDTerms computes the term t that each distinct id of a field adds to a logit.
+func (s *stepper) computeIDTerms(f *foldedField, fm *engine.FM) {
 	k := s.plan.Outputs
 	table, stride := s.p.Rows[fm.Table], s.plan.Tables[fm.Table].Dim
 	f.terms, f.slopes = engine.Sized(f.terms, len(f.rows)*k), engine.Sized(f.slopes, len(f.rows)*k)
-	s.level.Squares(f.terms, f.embeddings)
+	s.level.SquaredNorms(f.terms, f.embeddings)
 	for i, row := range f.rows {
 		w := table[int(row)*stride:][:k]
 		for c, squares := range f.terms[i*k : (i+1)*k] {
@@ -89,7 +89,7 @@ func (s *stepper) factorGrads(f *foldedField, fm *engine.FM) {
 	width := k * fm.Dim
 	grads := f.grads[len(f.grads)-ids*width:]
 	s.level.SumGroups(grads, s.sums[:s.block.n()*width], &f.ids, 0, ids, width)
-	s.level.SumGroups(f.slopes, s.block.all(s.dscores, k), &f.ids, 0, ids, k)
+	s.level.SumGroups(f.slopes, s.block.sliceBatchBuffer(s.dscores, k), &f.ids, 0, ids, k)
 	s.level.Scale(f.slopes, -1)
 	rows := kernel.Rows{Index: s.counting[:len(f.slopes)], X: f.slopes, Stride: fm.Dim, Dim: fm.Dim}
 	s.level.ScatterRows(grads, rows, f.embeddings, fm.Dim)
@@ -107,18 +107,18 @@ func (s *stepper) addSlopes(grads []float32, stride int, f *foldedField) {
 }
 
 // numberGrads adds the gradients of the dense numbers' factors and linear weights.
-func (s *stepper) numberGrads(ln *lane, fm *engine.FM) {
+func (s *stepper) numberGrads(ln *goroutineScratch, fm *engine.FM) {
 	n, k, w := s.block.n(), s.plan.Outputs, s.in.Width
 	if w == 0 {
 		return
 	}
 	width := k * fm.Dim
 	v, grads := s.p.Dense[fm.DenseFactors], s.res.DenseGrads[fm.DenseFactors]
-	ln.gemm.TN(grads, s.block.all(s.in.Dense, w), s.sums[:n*width], w, width, n)
+	ln.gemm.TN(grads, s.block.sliceBatchBuffer(s.in.Dense, w), s.sums[:n*width], w, width, n)
 	slopes := engine.Sized(ln.squares, w*k)
 	ln.squares = slopes
 	clear(slopes)
-	ln.gemm.TN(slopes, s.squares[:n*w], s.block.all(s.dscores, k), w, k, n)
+	ln.gemm.TN(slopes, s.squares[:n*w], s.block.sliceBatchBuffer(s.dscores, k), w, k, n)
 	for i, d := range slopes {
 		s.level.Axpy(grads[i*fm.Dim:(i+1)*fm.Dim], -d, v[i*fm.Dim:(i+1)*fm.Dim])
 	}

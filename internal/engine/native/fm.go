@@ -9,10 +9,10 @@ import (
 // Machines, ICDM 2010, Lemma 3.1). With S[f] = Σⱼ xⱼ·v[f] and Q[f] = Σⱼ (xⱼ·v[f])² over the ids and then the dense
 // numbers, z[c] += ½ Σ_f (S[f]² - Q[f]), where f runs over the factors of output c. If embedsFactors is true, fmForward
 // also copies the factors into the deep part's input.
-func (s *stepper) fmForward(ln *lane, sp span, fm *engine.FM) {
+func (s *stepper) fmForward(ln *goroutineScratch, sp span, fm *engine.FM) {
 	in, k := s.in, s.plan.Outputs
 	width := k * fm.Dim
-	sums := sp.rows(s.sums, width)
+	sums := sp.sliceBlockBuffer(s.sums, width)
 	ln.squares = engine.Sized(ln.squares, width)
 	clear(sums)
 	for i := range sp.n() {
@@ -47,7 +47,7 @@ func (s *stepper) embedsFactors() bool { return s.single && s.deep != nil && !s.
 func (s *stepper) factors(fm *engine.FM, e int, v []float32) kernel.Rows {
 	k := s.plan.Outputs
 	lo, hi := s.in.Span(e)
-	r := kernel.Rows{Index: s.look[fm.Table].Index[lo:hi], X: s.values(lo, hi), Stride: k * (1 + fm.Dim), Dim: k * fm.Dim}
+	r := kernel.Rows{Index: s.look[fm.Table].Index[lo:hi], X: s.idValues(lo, hi), Stride: k * (1 + fm.Dim), Dim: k * fm.Dim}
 	if len(v) > 0 {
 		r.V = v[k:]
 	}
@@ -63,7 +63,7 @@ func (s *stepper) denseFactors(fm *engine.FM, e int) kernel.Rows {
 // fmGrad adds the block's gradients for fmForward: dv[f] += dz[c]·xⱼ·(S[f] - xⱼ·v[f]). In the same pass over the
 // examples it adds the gradients of the linear weights and the embeddings, so that each gradient row is visited once
 // per occurrence.
-func (s *stepper) fmGrad(ln *lane, fm *engine.FM) {
+func (s *stepper) fmGrad(ln *goroutineScratch, fm *engine.FM) {
 	in, k := s.in, s.plan.Outputs
 	width := k * fm.Dim
 	deep := s.plan.Deep
@@ -80,7 +80,7 @@ func (s *stepper) fmGrad(ln *lane, fm *engine.FM) {
 			if deep != nil && !s.deep.folding {
 				dh, stride = s.deep.grads[0][i*deep.In:][:in.Fields*width], width
 				if !s.single {
-					dh = s.spread(ln, e, dh, width)
+					dh = s.repeatGradientPerID(ln, e, dh, width)
 				}
 			}
 			if len(r.Index) > 0 {
@@ -109,8 +109,8 @@ func (s *stepper) fmGrad(ln *lane, fm *engine.FM) {
 	}
 }
 
-// spread repeats the gradient of each field's embedding once for each id of the field.
-func (s *stepper) spread(ln *lane, e int, dh []float32, width int) []float32 {
+// repeatGradientPerID repeats the gradient of each field's embedding once for each id of the field.
+func (s *stepper) repeatGradientPerID(ln *goroutineScratch, e int, dh []float32, width int) []float32 {
 	offsets := s.in.Offsets[e*s.in.Fields:]
 	ln.spread = ln.spread[:0]
 	for f := range s.in.Fields {

@@ -6,23 +6,23 @@ import (
 
 // interactForward fills the deep part's input for DLRM: the bottom layers' output, then the pairwise dot products of
 // that output and the embeddings.
-func (s *stepper) interactForward(ln *lane, sp span, x *engine.Interaction) {
+func (s *stepper) interactForward(ln *goroutineScratch, sp span, x *engine.Interaction) {
 	width := x.Vectors * x.Dim
-	vectors := sp.rows(s.vectors, width)
+	vectors := sp.sliceBlockBuffer(s.vectors, width)
 	first := 0
 	if len(x.Bottom) > 0 {
-		copy(sp.rows(s.bottom.acts[0], s.in.Width), sp.all(s.in.Dense, s.in.Width))
+		copy(sp.sliceBlockBuffer(s.bottom.acts[0], s.in.Width), sp.sliceBatchBuffer(s.in.Dense, s.in.Width))
 		s.bottom.forward(s, ln, sp, 0)
-		out := sp.rows(s.bottom.out(), x.Dim)
+		out := sp.sliceBlockBuffer(s.bottom.out(), x.Dim)
 		for i := range sp.n() {
 			copy(vectors[i*width:][:x.Dim], out[i*x.Dim:(i+1)*x.Dim])
 		}
 		first = x.Dim
 	}
 	if x.Table >= 0 {
-		s.gather(sp, vectors, width, first, columns{x.Table, x.Fields, 0, x.Dim})
+		s.gather(sp, vectors, width, first, embeddingColumns{x.Table, x.Fields, 0, x.Dim})
 	}
-	input := sp.rows(s.deep.acts[0], x.Out)
+	input := sp.sliceBlockBuffer(s.deep.acts[0], x.Out)
 	for i := range sp.n() {
 		v := vectors[i*width : (i+1)*width]
 		h := input[i*x.Out : (i+1)*x.Out]
@@ -37,9 +37,9 @@ func (s *stepper) interactForward(ln *lane, sp span, x *engine.Interaction) {
 }
 
 // interactBackward backpropagates s.deep.grads[0] to the interacting vectors, and through the bottom layers.
-func (s *stepper) interactBackward(ln *lane, sp span, x *engine.Interaction) {
+func (s *stepper) interactBackward(ln *goroutineScratch, sp span, x *engine.Interaction) {
 	width := x.Vectors * x.Dim
-	vectors, dvectors, input := sp.rows(s.vectors, width), sp.rows(s.dvectors, width), sp.rows(s.deep.grads[0], x.Out)
+	vectors, dvectors, input := sp.sliceBlockBuffer(s.vectors, width), sp.sliceBlockBuffer(s.dvectors, width), sp.sliceBlockBuffer(s.deep.grads[0], x.Out)
 	clear(dvectors)
 	first := 0
 	if len(x.Bottom) > 0 {
@@ -59,7 +59,7 @@ func (s *stepper) interactBackward(ln *lane, sp span, x *engine.Interaction) {
 		}
 	}
 	if first > 0 {
-		g := sp.rows(s.bottom.grads[len(x.Bottom)], x.Dim)
+		g := sp.sliceBlockBuffer(s.bottom.grads[len(x.Bottom)], x.Dim)
 		for i := range sp.n() {
 			copy(g[i*x.Dim:(i+1)*x.Dim], dvectors[i*width:])
 		}

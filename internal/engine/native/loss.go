@@ -11,7 +11,7 @@ import (
 // logistic and softmax loss, the scores themselves otherwise.
 func (s *stepper) predictions(dst []float32, sp span) {
 	k := s.plan.Outputs
-	dst, scores := sp.all(dst, k), sp.all(s.scores, k)
+	dst, scores := sp.sliceBatchBuffer(dst, k), sp.sliceBatchBuffer(s.scores, k)
 	switch s.plan.Loss {
 	case engine.LossLogistic:
 		kernel.Sigmoid(dst, scores)

@@ -21,7 +21,7 @@ func TestConformance(t *testing.T) {
 	for _, level := range kernel.Levels() {
 		t.Run(level.String(), func(t *testing.T) {
 			if level != kernel.Best() {
-				testrun.Slow(t, "the default run checks only the level that this machine uses")
+				testrun.SkipUnlessSlow(t, "the default run checks only the level that this machine uses")
 			}
 			enginetest.Suite{Attention: true, Compile: func(s *tidemill.Spec, shape engine.Shape) (engine.Model, error) {
 				return native.Compile(s, shape, level, nil)

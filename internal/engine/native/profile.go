@@ -14,9 +14,9 @@ import (
 // Profile returns this engine's numeric profile at an instruction level: native/GOARCH/Go version/level. Two processes
 // with equal profiles compute equal bits. The way sums are split into blocks is fixed by the engine's version, and does
 // not depend on the number of threads.
-func Profile(level kernel.Level) string { return prefix() + level.String() }
+func Profile(level kernel.Level) string { return profilePrefix() + level.String() }
 
-func prefix() string { return Name + "/" + runtime.GOARCH + "/" + runtime.Version() + "/" }
+func profilePrefix() string { return Name + "/" + runtime.GOARCH + "/" + runtime.Version() + "/" }
 
 // Name is the engine's name in a spec, and the prefix of its numeric profiles.
 const Name = "native"
@@ -57,7 +57,7 @@ func Profiles() []string {
 // LevelOf returns the instruction level of a profile. It returns tidemill.ErrInvalid if this process does not offer the
 // profile.
 func LevelOf(profile string) (kernel.Level, error) {
-	if name, ok := strings.CutPrefix(profile, prefix()); ok {
+	if name, ok := strings.CutPrefix(profile, profilePrefix()); ok {
 		if l, ok := kernel.ParseLevel(name); ok && l <= kernel.Best() {
 			return l, nil
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// lane holds the scratch buffers of one goroutine.
-type lane struct {
+// goroutineScratch holds the scratch buffers of one goroutine.
+type goroutineScratch struct {
 	gemm    *kernel.Gemm
 	squares []float32 // FM's Σⱼ (xⱼ·v)² for one example, [K·Dim]
 	spread  []float32 // gradients of one example's embeddings, [ids × K·Dim]
@@ -28,31 +28,31 @@ type lane struct {
 // taskRunner runs tasks on the stepper's goroutine and on idle cores. It checks for idle cores each time the stepper's
 // goroutine starts a task. The tasks of one run may execute in any order and concurrently.
 type taskRunner struct {
-	cores   *engine.Cores
-	lanes   []*lane  // one lane per core; the first belongs to the stepper's goroutine
-	helpers []func() // goroutine functions for the other lanes
+	cores   *engine.CoreBudget
+	lanes   []*goroutineScratch // one lane per core; the first belongs to the stepper's goroutine
+	helpers []func()            // goroutine functions for the other lanes
 
-	do      func(ln *lane, task int)
+	do      func(ln *goroutineScratch, task int)
 	tasks   int32
 	next    atomic.Int32
 	running sync.WaitGroup
 	failed  atomic.Pointer[any] // panic value of a helper goroutine
 }
 
-func newTaskRunner(level kernel.Level, cores *engine.Cores) *taskRunner {
+func newTaskRunner(level kernel.Level, cores *engine.CoreBudget) *taskRunner {
 	c := &taskRunner{cores: cores}
 	for i := range cores.N() {
-		ln := &lane{gemm: kernel.NewGemm(level)}
+		ln := &goroutineScratch{gemm: kernel.NewGemm(level)}
 		c.lanes = append(c.lanes, ln)
 		if i > 0 {
-			c.helpers = append(c.helpers, func() { c.help(ln) })
+			c.helpers = append(c.helpers, func() { c.runHelper(ln) })
 		}
 	}
 	return c
 }
 
 // run executes tasks 0 to tasks-1 and returns when all are done. If alone is true, it uses only the caller's goroutine.
-func (c *taskRunner) run(tasks int, alone bool, do func(ln *lane, task int)) {
+func (c *taskRunner) run(tasks int, alone bool, do func(ln *goroutineScratch, task int)) {
 	c.do, c.tasks = do, int32(tasks)
 	c.next.Store(0)
 	idle := c.helpers
@@ -78,7 +78,7 @@ func (c *taskRunner) run(tasks int, alone bool, do func(ln *lane, task int)) {
 	}
 }
 
-func (c *taskRunner) work(ln *lane) {
+func (c *taskRunner) work(ln *goroutineScratch) {
 	for {
 		task := c.next.Add(1) - 1
 		if task >= c.tasks {
@@ -88,7 +88,7 @@ func (c *taskRunner) work(ln *lane) {
 	}
 }
 
-func (c *taskRunner) help(ln *lane) {
+func (c *taskRunner) runHelper(ln *goroutineScratch) {
 	defer c.running.Done()
 	defer c.cores.Leave()
 	defer func() {

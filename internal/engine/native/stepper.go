@@ -6,7 +6,7 @@ import (
 )
 
 // Sizes for splitting a batch. Only foldedRows, the block size when the first layer is computed per distinct id
-// (fold.go), affects the bits of results. Otherwise a row's results are independent of other rows, and sums over
+// (fold_first_layer.go), affects the bits of results. Otherwise a row's results are independent of other rows, and sums over
 // examples continue from one block to the next.
 const (
 	// blockRows is the number of examples in a block. A block completes its forward and backward pass before the next
@@ -31,13 +31,15 @@ type span struct{ lo, hi, at int }
 
 func (sp span) n() int { return sp.hi - sp.lo }
 
-// rows returns the span's part of a per-block buffer that has width values per example.
-func (sp span) rows(v []float32, width int) []float32 {
+// sliceBlockBuffer returns the span's part of a per-block buffer that has width values per example.
+func (sp span) sliceBlockBuffer(v []float32, width int) []float32 {
 	return v[sp.at*width : (sp.at+sp.n())*width]
 }
 
-// all returns the span's part of a per-batch buffer that has width values per example.
-func (sp span) all(v []float32, width int) []float32 { return v[sp.lo*width : sp.hi*width] }
+// sliceBatchBuffer returns the span's part of a per-batch buffer that has width values per example.
+func (sp span) sliceBatchBuffer(v []float32, width int) []float32 {
+	return v[sp.lo*width : sp.hi*width]
+}
 
 // stepper implements engine.Stepper. N is the number of examples in the batch, B the number in a block, and K the
 // number of outputs.
@@ -71,8 +73,8 @@ type stepper struct {
 	// holds the squared dense numbers.
 	linear, squares []float32 // linear is [B × K], and squares is [B × Width]
 
-	deep     *stack // hidden layers; nil if the plan has no Deep
-	bottom   *stack // DLRM's bottom layers; nil if there are none
+	deep     *layerStack // hidden layers; nil if the plan has no Deep
+	bottom   *layerStack // DLRM's bottom layers; nil if there are none
 	vectors  []float32
 	dvectors []float32
 	cross    *crossState
@@ -82,11 +84,11 @@ type stepper struct {
 	dropped []float32 // predictions of the forward pass with dropout, [N × K]
 	unused  []float32 // losses of the forward pass with dropout, [N]
 
-	layouts  []func(*lane) // tasks that pack the weights and clear the gradients
-	products []func(*lane) // tasks that compute the first layer's product per distinct id, for one block
-	grads    []func(*lane) // tasks that add a block's parameter gradients
+	layouts  []func(*goroutineScratch) // tasks that pack the weights and clear the gradients
+	products []func(*goroutineScratch) // tasks that compute the first layer's product per distinct id, for one block
+	grads    []func(*goroutineScratch) // tasks that add a block's parameter gradients
 	// Task functions, created once to avoid allocations.
-	doLayout, doDistinct, doProducts, doPackFirst, doChunk, doPackRest, doBackward, doGrad, doUnfold func(*lane, int)
+	doLayout, doDistinct, doProducts, doPackFirst, doChunk, doPackRest, doBackward, doGrad, doUnfold func(*goroutineScratch, int)
 
 	res engine.Result
 }
@@ -152,9 +154,9 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params)
 		s.single = s.single && int(at) == i
 	}
 	if s.deep != nil {
-		s.deep.folding = s.folds()
+		s.deep.folding = s.canFoldFirstLayer()
 		s.deep.foldedForward = s.deep.folding && s.plan.Deep.Dropout == 0 // with dropout, a batch needs two forward passes
-		s.deep.pruned = s.deep.prunes()
+		s.deep.pruned = s.deep.skipsInactiveUnits()
 	}
 	rows := min(in.N, blockRows)
 	if s.deep != nil && s.deep.folding {
@@ -181,9 +183,9 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params)
 	s.runner.run(len(s.layouts), alone, s.doLayout)
 	for lo := 0; lo < in.N; lo += rows {
 		s.block = span{lo: lo, hi: min(lo+rows, in.N)}
-		s.begin(s.block.n())
+		s.prepareGradients(s.block.n())
 		if s.deep != nil && s.deep.folding {
-			s.fold(alone)
+			s.foldFirstLayer(alone)
 		}
 		s.runner.run((s.block.n()+chunkRows-1)/chunkRows, alone, s.doChunk)
 		if s.deep != nil && s.deep.pruned {
@@ -192,7 +194,7 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params)
 		if s.learn {
 			s.runner.run(len(s.grads), alone, s.doGrad)
 			if s.deep != nil && s.deep.folding {
-				s.unfold(s.plan.Deep, alone)
+				s.addFoldedGradients(s.plan.Deep, alone)
 			}
 		}
 	}
@@ -221,19 +223,19 @@ func (s *stepper) reserve(n int) {
 	}
 }
 
-// begin prepares the gradient buffers for a block of n examples.
-func (s *stepper) begin(n int) {
+// prepareGradients prepares the gradient buffers for a block of n examples.
+func (s *stepper) prepareGradients(n int) {
 	if !s.learn || s.direct {
 		return
 	}
 	if s.bottom != nil {
-		s.bottom.begin(n)
+		s.bottom.prepareGradients(n)
 	}
 	if s.deep != nil {
-		s.deep.begin(n)
+		s.deep.prepareGradients(n)
 	}
 	if s.plan.Cross != nil {
-		s.cross.begin(s.plan.Cross, n, s.plan.Deep.In)
+		s.cross.prepareGradients(s.plan.Cross, n, s.plan.Deep.In)
 	}
 }
 
@@ -243,9 +245,9 @@ func (s *stepper) chunkAt(task int) span {
 	return span{lo: s.block.lo + at, hi: min(s.block.lo+at+chunkRows, s.block.hi), at: at}
 }
 
-// chunk runs the forward and backward pass of one chunk. If inactive units are skipped, it stops at the scores'
+// runChunk runs the forward and backward pass of one chunk. If inactive units are skipped, it stops at the scores'
 // gradients, because the rest needs the whole block's active units.
-func (s *stepper) chunk(ln *lane, task int) {
+func (s *stepper) runChunk(ln *goroutineScratch, task int) {
 	sp := s.chunkAt(task)
 	s.forward(ln, sp, false)
 	s.predictions(s.dst, sp)
@@ -265,9 +267,9 @@ func (s *stepper) chunk(ln *lane, task int) {
 }
 
 // forward computes a span's scores, and keeps the activations for the backward pass.
-func (s *stepper) forward(ln *lane, sp span, dropping bool) {
+func (s *stepper) forward(ln *goroutineScratch, sp span, dropping bool) {
 	plan := s.plan
-	scores := sp.all(s.scores, plan.Outputs)
+	scores := sp.sliceBatchBuffer(s.scores, plan.Outputs)
 	for i := 0; i < len(scores); i += plan.Outputs {
 		copy(scores[i:i+plan.Outputs], s.p.Dense[plan.Bias])
 	}
@@ -296,7 +298,7 @@ func (s *stepper) forward(ln *lane, sp span, dropping bool) {
 }
 
 // backward computes a span's gradients of the layers' outputs from s.dscores.
-func (s *stepper) backward(ln *lane, sp span) {
+func (s *stepper) backward(ln *goroutineScratch, sp span) {
 	plan := s.plan
 	d := plan.Deep
 	if d == nil {
@@ -319,13 +321,13 @@ func (s *stepper) backward(ln *lane, sp span) {
 func (s *stepper) planTasks() {
 	plan := s.plan
 	for t := range plan.Tables {
-		s.layouts = append(s.layouts, func(*lane) {
+		s.layouts = append(s.layouts, func(*goroutineScratch) {
 			if s.learn {
 				clear(s.res.RowGrads[t])
 			}
 		})
 	}
-	s.layouts = append(s.layouts, func(*lane) {
+	s.layouts = append(s.layouts, func(*goroutineScratch) {
 		if s.learn {
 			for _, g := range s.res.DenseGrads {
 				clear(g)
@@ -333,10 +335,10 @@ func (s *stepper) planTasks() {
 		}
 	})
 	if w := plan.Wide; w != nil {
-		s.grads = append(s.grads, func(ln *lane) { s.wideGrad(ln, w.Table, w.Dense, plan.Outputs) })
+		s.grads = append(s.grads, func(ln *goroutineScratch) { s.wideGrad(ln, w.Table, w.Dense, plan.Outputs) })
 	}
 	if f := plan.FM; f != nil {
-		s.grads = append(s.grads, func(ln *lane) {
+		s.grads = append(s.grads, func(ln *goroutineScratch) {
 			if s.deep == nil || !s.deep.foldedForward {
 				s.fmGrad(ln, f) // fmGrad also adds the gradients that the deep part has for the same table rows
 			}
@@ -345,17 +347,17 @@ func (s *stepper) planTasks() {
 	if d := plan.Deep; d != nil {
 		switch x := plan.Interaction; {
 		case x != nil && x.Table >= 0:
-			s.grads = append(s.grads, func(*lane) {
+			s.grads = append(s.grads, func(*goroutineScratch) {
 				width, first := x.Vectors*x.Dim, 0
 				if len(x.Bottom) > 0 {
 					first = x.Dim
 				}
-				s.scatter(s.dvectors, width, first, columns{x.Table, x.Fields, 0, x.Dim})
+				s.scatter(s.dvectors, width, first, embeddingColumns{x.Table, x.Fields, 0, x.Dim})
 			})
 		case x == nil && d.Table >= 0 && plan.FM == nil:
-			s.grads = append(s.grads, func(*lane) {
+			s.grads = append(s.grads, func(*goroutineScratch) {
 				if !s.deep.folding {
-					s.scatter(s.deep.grads[0], d.In, 0, columns{d.Table, d.Fields, d.Skip, d.Dim})
+					s.scatter(s.deep.grads[0], d.In, 0, embeddingColumns{d.Table, d.Fields, d.Skip, d.Dim})
 				}
 			})
 		}
@@ -369,25 +371,25 @@ func (s *stepper) planTasks() {
 		if plan.Cross != nil {
 			s.planCross(plan.Cross, d.In)
 		}
-		s.grads = append(s.grads, func(ln *lane) {
+		s.grads = append(s.grads, func(ln *goroutineScratch) {
 			b := s.block
 			units := d.Layers[len(d.Layers)-1].Out
-			ln.gemm.TN(s.res.DenseGrads[d.Head], s.deep.out()[:b.n()*units], b.all(s.dscores, plan.Outputs), units, plan.Outputs, b.n())
+			ln.gemm.TN(s.res.DenseGrads[d.Head], s.deep.out()[:b.n()*units], b.sliceBatchBuffer(s.dscores, plan.Outputs), units, plan.Outputs, b.n())
 		})
 	}
-	s.grads = append(s.grads, func(*lane) { s.biasGrad() })
-	s.doLayout = func(ln *lane, task int) { s.layouts[task](ln) }
-	s.doProducts = func(ln *lane, task int) { s.products[task](ln) }
-	s.doGrad = func(ln *lane, task int) { s.grads[task](ln) }
-	s.doChunk = s.chunk
+	s.grads = append(s.grads, func(*goroutineScratch) { s.biasGrad() })
+	s.doLayout = func(ln *goroutineScratch, task int) { s.layouts[task](ln) }
+	s.doProducts = func(ln *goroutineScratch, task int) { s.products[task](ln) }
+	s.doGrad = func(ln *goroutineScratch, task int) { s.grads[task](ln) }
+	s.doChunk = s.runChunk
 	s.doPackRest = s.packRest
-	s.doBackward = func(ln *lane, task int) { s.backward(ln, s.chunkAt(task)) }
+	s.doBackward = func(ln *goroutineScratch, task int) { s.backward(ln, s.chunkAt(task)) }
 }
 
 // biasGrad adds the block's gradient of the output bias.
 func (s *stepper) biasGrad() {
 	k := s.plan.Outputs
-	bias, d := s.res.DenseGrads[s.plan.Bias], s.block.all(s.dscores, k)
+	bias, d := s.res.DenseGrads[s.plan.Bias], s.block.sliceBatchBuffer(s.dscores, k)
 	if k > 1 {
 		addRows(s.level, bias, d)
 		return
@@ -399,8 +401,8 @@ func (s *stepper) biasGrad() {
 	bias[0] = sum
 }
 
-// values returns the values of ids [lo, hi).
-func (s *stepper) values(lo, hi int32) []float32 {
+// idValues returns the values of ids [lo, hi).
+func (s *stepper) idValues(lo, hi int32) []float32 {
 	if len(s.in.Values) > 0 {
 		return s.in.Values[lo:hi]
 	}

@@ -2,14 +2,14 @@ package native
 
 // wideForward adds the linear part: z += Σⱼ xⱼ·row[:K] + Σ_w d[w]·dense[w,:]. Rows are dim
 // long; only their first K values are linear weights.
-func (s *stepper) wideForward(ln *lane, sp span, table, dense, dim int) {
+func (s *stepper) wideForward(ln *goroutineScratch, sp span, table, dense, dim int) {
 	in, k := s.in, s.plan.Outputs
 	if table >= 0 {
 		rows, index := s.p.Rows[table], s.look[table].Index
 		for i := sp.lo; i < sp.hi; i++ {
 			lo, hi := in.Span(i)
 			if k == 1 && len(in.Values) == 0 {
-				s.scores[i] = sumAt(s.scores[i], rows, index[lo:hi], dim)
+				s.scores[i] = sumIndexedRows(s.scores[i], rows, index[lo:hi], dim)
 				continue
 			}
 			if k == 1 {
@@ -27,12 +27,12 @@ func (s *stepper) wideForward(ln *lane, sp span, table, dense, dim int) {
 		}
 	}
 	if dense >= 0 {
-		ln.gemm.NN(sp.all(s.scores, k), sp.all(in.Dense, in.Width), s.p.Dense[dense], sp.n(), k, in.Width)
+		ln.gemm.NN(sp.sliceBatchBuffer(s.scores, k), sp.sliceBatchBuffer(in.Dense, in.Width), s.p.Dense[dense], sp.n(), k, in.Width)
 	}
 }
 
 // wideGrad adds the block's gradients of wideForward: drow[:K] += xⱼ·dz, ddense[w,:] += d[w]·dz.
-func (s *stepper) wideGrad(ln *lane, table, dense, dim int) {
+func (s *stepper) wideGrad(ln *goroutineScratch, table, dense, dim int) {
 	if table >= 0 {
 		for i := s.block.lo; i < s.block.hi; i++ {
 			s.linearGrad(i, s.res.RowGrads[table], s.look[table].Index, dim)
@@ -48,7 +48,7 @@ func (s *stepper) linearGrad(i int, grads []float32, index []int32, dim int) {
 	in, k := s.in, s.plan.Outputs
 	lo, hi := in.Span(i)
 	if k == 1 && len(in.Values) == 0 {
-		addAt(grads, index[lo:hi], dim, s.dscores[i])
+		addToIndexedRows(grads, index[lo:hi], dim, s.dscores[i])
 		return
 	}
 	if k == 1 {
@@ -64,23 +64,23 @@ func (s *stepper) linearGrad(i int, grads []float32, index []int32, dim int) {
 	}
 }
 
-// sumAt adds the first value of each indexed row to z, in order.
-func sumAt(z float32, rows []float32, index []int32, dim int) float32 {
+// sumIndexedRows adds the first value of each indexed row to z, in order.
+func sumIndexedRows(z float32, rows []float32, index []int32, dim int) float32 {
 	for _, r := range index {
 		z += rows[int(r)*dim]
 	}
 	return z
 }
 
-// addAt adds dz to the first value of each indexed row.
-func addAt(rows []float32, index []int32, dim int, dz float32) {
+// addToIndexedRows adds dz to the first value of each indexed row.
+func addToIndexedRows(rows []float32, index []int32, dim int, dz float32) {
 	for _, r := range index {
 		rows[int(r)*dim] += dz
 	}
 }
 
 // denseGrad adds the block's gradient of the dense numbers' linear weights.
-func (s *stepper) denseGrad(ln *lane, dense int) {
+func (s *stepper) denseGrad(ln *goroutineScratch, dense int) {
 	in, k, b := s.in, s.plan.Outputs, s.block
-	ln.gemm.TN(s.res.DenseGrads[dense], b.all(in.Dense, in.Width), b.all(s.dscores, k), in.Width, k, b.n())
+	ln.gemm.TN(s.res.DenseGrads[dense], b.sliceBatchBuffer(in.Dense, in.Width), b.sliceBatchBuffer(s.dscores, k), in.Width, k, b.n())
 }

@@ -72,7 +72,7 @@ func New(t *Trees) (*Forest, error) {
 		}
 	}
 	for _, root := range t.Roots {
-		f.trees = append(f.trees, f.treeAt(root))
+		f.trees = append(f.trees, f.inspectTree(root))
 	}
 	return f, nil
 }
@@ -105,8 +105,8 @@ func laidOut(n *Node, at int32) node {
 	return out
 }
 
-// treeAt inspects the tree at root to find which fast paths apply to it.
-func (f *Forest) treeAt(root int32) tree {
+// inspectTree inspects the tree at root to find which fast paths apply to it.
+func (f *Forest) inspectTree(root int32) tree {
 	t := tree{root: root, quick: true, single: -1}
 	seen, path, leaves := map[int32]bool{}, []int32{root}, []int32(nil)
 	for len(path) > 0 {
@@ -164,19 +164,19 @@ func (f *Forest) Sum(dst, x []float64, n, width int) {
 			i := from
 			for ; t.quick && i+4 <= to; i += 4 {
 				for k, at := range f.walk4(t.root, x[i*width:(i+4)*width], width) {
-					f.add(t.single, dst[(i+k)*outputs:(i+k+1)*outputs], at)
+					f.addLeafWeights(t.single, dst[(i+k)*outputs:(i+k+1)*outputs], at)
 				}
 			}
 			for ; i < to; i++ {
-				f.add(t.single, dst[i*outputs:(i+1)*outputs], f.walk(t.root, x[i*width:(i+1)*width]))
+				f.addLeafWeights(t.single, dst[i*outputs:(i+1)*outputs], f.walk(t.root, x[i*width:(i+1)*width]))
 			}
 		}
 	}
 }
 
-// add adds the weights of a leaf, given by its node index, to a row's sums. The argument single must be the field
+// addLeafWeights adds the weights of a leaf, given by its node index, to a row's sums. The argument single must be the field
 // tree.single of the leaf's tree.
-func (f *Forest) add(single int32, sums []float64, at int32) {
+func (f *Forest) addLeafWeights(single int32, sums []float64, at int32) {
 	if single >= 0 && !f.narrow {
 		sums[single] += f.nodes[at].split
 		return
@@ -198,7 +198,7 @@ func (f *Forest) walk4(root int32, x []float64, width int) [4]int32 {
 	x0, x1, x2, x3 := x[:width], x[width:][:width], x[2*width:][:width], x[3*width:][:width]
 	a, b, c, d := root, root, root, root
 	for {
-		na, nb, nc, nd := nodes[a].after(x0, words), nodes[b].after(x1, words), nodes[c].after(x2, words), nodes[d].after(x3, words)
+		na, nb, nc, nd := nodes[a].nextNode(x0, words), nodes[b].nextNode(x1, words), nodes[c].nextNode(x2, words), nodes[d].nextNode(x3, words)
 		if na == a && nb == b && nc == c && nd == d {
 			return [4]int32{a, b, c, d}
 		}
@@ -206,9 +206,9 @@ func (f *Forest) walk4(root int32, x []float64, width int) [4]int32 {
 	}
 }
 
-// after returns the index of the node that row x visits after n. It does not branch on the row's value, and requires
+// nextNode returns the index of the node that row x visits after n. It does not branch on the row's value, and requires
 // n.kind == quick.
-func (n *node) after(x []float64, words []uint64) int32 {
+func (n *node) nextNode(x []float64, words []uint64) int32 {
 	v := x[n.column]
 	more, missing := uint8(0), uint8(0)
 	if !(v <= n.split) {
@@ -228,9 +228,9 @@ func (f *Forest) walk(at int32, x []float64) int32 {
 		n := &f.nodes[at]
 		next := int32(0)
 		if n.kind == quick {
-			next = n.after(x, f.words)
+			next = n.nextNode(x, f.words)
 		} else {
-			next = n.next[f.other(n, x[n.column])]
+			next = n.next[f.slowPathBranch(n, x[n.column])]
 		}
 		if next == at {
 			return at
@@ -239,8 +239,8 @@ func (f *Forest) walk(at int32, x []float64) int32 {
 	}
 }
 
-// other returns the index in n.next that value v selects, for the tests that the branch-free path does not handle.
-func (f *Forest) other(n *node, v float64) int {
+// slowPathBranch returns the index in n.next that value v selects, for the tests that the branch-free path does not handle.
+func (f *Forest) slowPathBranch(n *node, v float64) int {
 	yes := false
 	switch {
 	case v != v, n.kind == bySizeZeroMiss && math.Abs(v) <= 1e-35:

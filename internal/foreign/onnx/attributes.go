@@ -27,8 +27,8 @@ var attributes = map[string]string{
 	"ZipMap": "classlabels_*",
 }
 
-// unsupported returns an error if a step has an attribute or a mode that is not implemented.
-func (c *compiler) unsupported(s *step) error {
+// checkSupported returns an error if a step has an attribute or a mode that is not implemented.
+func (c *compiler) checkSupported(s *step) error {
 	n := s.node
 	known := strings.Fields(attributes[n.op])
 	if strings.HasPrefix(n.op, "Reduce") {
@@ -42,7 +42,7 @@ func (c *compiler) unsupported(s *step) error {
 			return fmt.Errorf("attribute %.40q of op %s is not implemented", name, n.op)
 		}
 	}
-	training := n.whole("training_mode", 0) != 0
+	training := n.intAttr("training_mode", 0) != 0
 	if n.op == "Dropout" && len(s.in) > 2 && s.in[2] >= 0 {
 		mode := c.fixed[s.in[2]]
 		training = mode == nil || !slices.Equal(mode.i, []int64{0})

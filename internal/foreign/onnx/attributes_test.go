@@ -8,7 +8,7 @@ import (
 
 func TestAttributes(t *testing.T) {
 	inf := float32(math.Inf(1))
-	x := floats([]int{1, 1, 3}, []float32{inf, -inf, inf})
+	x := floatTensor([]int{1, 1, 3}, []float32{inf, -inf, inf})
 	for _, c := range []struct {
 		op    string
 		attrs map[string]attr
@@ -19,19 +19,19 @@ func TestAttributes(t *testing.T) {
 		{"Shape", map[string]attr{"start": {i: 2}, "end": {i: 1}}, []*tensor{x}, []string{}},
 		{"ArgMax", map[string]attr{"axis": {i: 2}, "select_last_index": {i: 1}}, []*tensor{x}, []string{"2"}},
 		{"IsInf", map[string]attr{"detect_positive": {}}, []*tensor{x}, []string{"0", "1", "0"}},
-		{"Mod", nil, []*tensor{floats(nil, []float32{-1}), floats(nil, []float32{3})}, []string{"2"}},
-		{"Dropout", nil, []*tensor{x, floats(nil, []float32{0.5}), wholes(bools, nil, []int64{1})}, nil},
+		{"Mod", nil, []*tensor{floatTensor(nil, []float32{-1}), floatTensor(nil, []float32{3})}, []string{"2"}},
+		{"Dropout", nil, []*tensor{x, floatTensor(nil, []float32{0.5}), intTensor(bools, nil, []int64{1})}, nil},
 		{"Relu", map[string]attr{"slope": {f: 1}}, []*tensor{x}, nil},
 	} {
 		n, graph := &node{op: c.op, attrs: c.attrs, out: []string{"y"}}, &compiler{slot: map[string]int{}, m: newMachine()}
 		graph.m.begin(foldBudget)
 		for i, in := range c.in {
 			n.in = append(n.in, "abc"[i:i+1])
-			graph.put(n.in[i], in)
+			graph.assignSlot(n.in[i], in)
 		}
 		if err := graph.add(n, opsOf()[""][c.op], mostOps); (err != nil) != (c.want == nil) {
 			t.Errorf("%s %v: %v", c.op, c.attrs, err)
-		} else if got := textsOf(graph.fixed[graph.slot["y"]]); c.want != nil && !slices.Equal(got, c.want) {
+		} else if got := formatElements(graph.fixed[graph.slot["y"]]); c.want != nil && !slices.Equal(got, c.want) {
 			t.Errorf("%s %v: %v, want %v", c.op, c.attrs, got, c.want)
 		}
 	}

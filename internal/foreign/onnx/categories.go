@@ -5,13 +5,13 @@ import (
 	"strconv"
 )
 
-// markers is a single row in which each input has a unique value, so that the input can be recognized inside the graph.
-type markers struct{}
+// markerRow is a single row in which each input has a unique value, so that the input can be recognized inside the graph.
+type markerRow struct{}
 
 const firstMarker = 1 << 23 // marker values are small enough to be exact in float32
 
-func (markers) Numbers(i int) []float64 { return []float64{float64(firstMarker + i)} }
-func (markers) Texts(i int) []string    { return []string{strconv.Itoa(firstMarker + i)} }
+func (markerRow) Numbers(i int) []float64 { return []float64{float64(firstMarker + i)} }
+func (markerRow) Texts(i int) []string    { return []string{strconv.Itoa(firstMarker + i)} }
 
 // findCategories finds the inputs that the graph passes unchanged to a OneHotEncoder or LabelEncoder, and sets their
 // Categories to the values that the encoder knows.
@@ -25,11 +25,11 @@ func (g *Graph) findCategories() {
 		case n.op == "OneHotEncoder":
 			known = slices.Concat(n.attrs["cats_strings"].strings, mapped(n.attrs["cats_int64s"].ints, func(v int64) string { return strconv.FormatInt(v, 10) }))
 		case n.op == "LabelEncoder":
-			known = textsOf(n.pairsOf("key"))
+			known = formatElements(n.labelEncoderAttr("key"))
 		default:
 			return
 		}
-		for _, text := range textsOf(in[0]) {
+		for _, text := range formatElements(in[0]) {
 			// An imputer of text is also exported as an encoder, with one value. So ignore encoders of one value, and
 			// keep the longest list found for each input.
 			if i, _ := strconv.Atoi(text); i >= firstMarker && i < firstMarker+len(g.Inputs) && len(known) > max(1, len(g.Inputs[i-firstMarker].Categories)) {
@@ -37,5 +37,5 @@ func (g *Graph) findCategories() {
 			}
 		}
 	}
-	_, _ = g.run(m, markers{}, 0, 1) // errors are ignored, because a later op may fail on the marker values
+	_, _ = g.run(m, markerRow{}, 0, 1) // errors are ignored, because a later op may fail on the marker values
 }

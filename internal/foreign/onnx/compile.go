@@ -46,7 +46,7 @@ const mlDomain = "ai.onnx.ml"
 type compiler struct {
 	program
 	slot    map[string]int
-	m       *machine
+	m       *runContext
 	lenient bool // if set, unimplemented attributes do not stop compilation, so that stored models keep loading
 }
 
@@ -61,11 +61,11 @@ func compile(m *model) (*program, error) {
 	c := &compiler{slot: map[string]int{"": -1}, m: newMachine(), lenient: true}
 	c.m.begin(foldBudget)
 	for name, t := range m.fixed {
-		c.put(name, t)
+		c.assignSlot(name, t)
 	}
 	for _, in := range m.inputs {
 		if m.fixed[in.name] == nil {
-			c.inputs = append(c.inputs, c.put(in.name, nil))
+			c.inputs = append(c.inputs, c.assignSlot(in.name, nil))
 		}
 	}
 	for i := range m.nodes {
@@ -74,11 +74,11 @@ func compile(m *model) (*program, error) {
 			return nil, fmt.Errorf("op %s: %w", n.op, err)
 		}
 	}
-	return &c.program, c.choose(m)
+	return &c.program, c.choosePredictionOutput(m)
 }
 
 // unknownOps returns the sorted names of the unsupported ops in m, without duplicates.
-func unknownOps(m *model, known map[string]map[string]maker) []string {
+func unknownOps(m *model, known map[string]map[string]opBuilder) []string {
 	var unknown []string
 	for i := range m.nodes {
 		n := &m.nodes[i]
@@ -92,7 +92,7 @@ func unknownOps(m *model, known map[string]map[string]maker) []string {
 	return unknown
 }
 
-func (c *compiler) put(name string, t *tensor) int {
+func (c *compiler) assignSlot(name string, t *tensor) int {
 	if name == "" { // an empty name marks an unused output
 		return -1
 	}
@@ -101,7 +101,7 @@ func (c *compiler) put(name string, t *tensor) int {
 	return c.slot[name]
 }
 
-func (c *compiler) add(n *node, mk maker, version int64) error {
+func (c *compiler) add(n *node, mk opBuilder, version int64) error {
 	s := step{node: n}
 	all := true
 	for i, name := range n.in {
@@ -123,7 +123,7 @@ func (c *compiler) add(n *node, mk maker, version int64) error {
 			return errors.New("it has a subgraph, which is not supported")
 		}
 	}
-	if c.ignored = cmp.Or(c.ignored, c.unsupported(&s)); c.ignored != nil && !c.lenient {
+	if c.ignored = cmp.Or(c.ignored, c.checkSupported(&s)); c.ignored != nil && !c.lenient {
 		return c.ignored
 	}
 	var err error
@@ -132,25 +132,25 @@ func (c *compiler) add(n *node, mk maker, version int64) error {
 	}
 	if !all {
 		for _, o := range n.out {
-			s.out = append(s.out, c.put(o, nil))
+			s.out = append(s.out, c.assignSlot(o, nil))
 		}
 		c.steps = append(c.steps, s)
 		return nil
 	}
-	got, err := callOp(s.do, c.m, c.values(c.fixed, s.in, nil)) // all inputs are constant, so compute the result once
+	got, err := callOp(s.do, c.m, c.appendTensors(c.fixed, s.in, nil)) // all inputs are constant, so compute the result once
 	if err != nil {
 		return err
 	}
 	for i, o := range n.out {
 		if i < len(got) {
-			c.put(o, got[i])
+			c.assignSlot(o, got[i])
 		}
 	}
 	return nil
 }
 
-// values appends the tensors in the given slots to dst.
-func (p *program) values(all []*tensor, slots []int, dst []*tensor) []*tensor {
+// appendTensors appends the tensors in the given slots to dst.
+func (p *program) appendTensors(all []*tensor, slots []int, dst []*tensor) []*tensor {
 	for _, k := range slots {
 		if k < 0 {
 			dst = append(dst, nil)
@@ -161,9 +161,9 @@ func (p *program) values(all []*tensor, slots []int, dst []*tensor) []*tensor {
 	return dst
 }
 
-// choose selects the output with the predictions, which is the last one that is not a label. It then removes the steps
+// choosePredictionOutput selects the output with the predictions, which is the last one that is not a label. It then removes the steps
 // that this output does not need.
-func (c *compiler) choose(m *model) error {
+func (c *compiler) choosePredictionOutput(m *model) error {
 	c.out = -1
 	for _, o := range m.outputs {
 		k, ok := c.slot[o.name]
@@ -195,7 +195,7 @@ func (c *compiler) choose(m *model) error {
 }
 
 // run computes the predictions for a block of rows.
-func (p *program) run(m *machine, inputs []*tensor) (*tensor, error) {
+func (p *program) run(m *runContext, inputs []*tensor) (*tensor, error) {
 	all := slices.Clone(p.fixed)
 	for i, k := range p.inputs {
 		all[k] = inputs[i]
@@ -203,7 +203,7 @@ func (p *program) run(m *machine, inputs []*tensor) (*tensor, error) {
 	var in []*tensor
 	for i := range p.steps {
 		s := &p.steps[i]
-		in = p.values(all, s.in, in[:0])
+		in = p.appendTensors(all, s.in, in[:0])
 		if m.trace != nil {
 			m.trace(s.node, in)
 		}

@@ -24,7 +24,7 @@ func fuse(p *program) []step {
 			out = append(out, s)
 			continue
 		}
-		if at, l := p.extends(&s, layers, uses); l != nil {
+		if at, l := p.fuseIntoLayer(&s, layers, uses); l != nil {
 			delete(layers, at)
 			layers[s.out[0]] = l
 			last := slices.IndexFunc(out, func(o step) bool { return o.out[0] == at })
@@ -49,7 +49,7 @@ func (p *program) layerOf(s *step) *layer {
 	if s.node.domain != "" || s.node.op != "MatMul" && s.node.op != "Gemm" {
 		return nil
 	}
-	w, transposed, bias := p.fixedAt(s.in, 1), false, []float32(nil)
+	w, transposed, bias := p.constantInput(s.in, 1), false, []float32(nil)
 	if w == nil || w.kind != float || len(w.shape) != 2 {
 		return nil
 	}
@@ -60,7 +60,7 @@ func (p *program) layerOf(s *step) *layer {
 		}
 		transposed = g.transposeB
 		if len(s.in) > 2 && s.in[2] >= 0 {
-			if bias = p.biasAt(s.in, 2, w.shape[1-int(bit(transposed))]); bias == nil {
+			if bias = p.biasAt(s.in, 2, w.shape[1-int(boolToInt(transposed))]); bias == nil {
 				return nil
 			}
 		}
@@ -78,7 +78,7 @@ func (p *program) layerOf(s *step) *layer {
 	return l
 }
 
-func (p *program) fixedAt(slots []int, i int) *tensor {
+func (p *program) constantInput(slots []int, i int) *tensor {
 	if i >= len(slots) || slots[i] < 0 {
 		return nil
 	}
@@ -87,16 +87,16 @@ func (p *program) fixedAt(slots []int, i int) *tensor {
 
 // biasAt returns input i if it is a constant with one number for each of n outputs, and otherwise nil.
 func (p *program) biasAt(slots []int, i, n int) []float32 {
-	t := p.fixedAt(slots, i)
+	t := p.constantInput(slots, i)
 	if t == nil || t.kind != float || len(t.f) != n || len(t.shape) == 0 || t.shape[len(t.shape)-1] != n || len(t.shape) > 2 {
 		return nil
 	}
 	return t.f
 }
 
-// extends merges step s into the preceding layer if s adds a bias or applies a ReLU, and is the only user of the
+// fuseIntoLayer merges step s into the preceding layer if s adds a bias or applies a ReLU, and is the only user of the
 // layer's output. It returns the layer and its output slot. l is nil if s cannot be merged.
-func (p *program) extends(s *step, layers map[int]*layer, uses map[int]int) (at int, l *layer) {
+func (p *program) fuseIntoLayer(s *step, layers map[int]*layer, uses map[int]int) (at int, l *layer) {
 	if s.node.domain != "" {
 		return 0, nil
 	}
@@ -119,14 +119,14 @@ func (p *program) extends(s *step, layers map[int]*layer, uses map[int]int) (at 
 	return 0, nil
 }
 
-func (l *layer) run(m *machine, in []*tensor) ([]*tensor, error) {
+func (l *layer) run(m *runContext, in []*tensor) ([]*tensor, error) {
 	x := in[0]
-	width, rows := x.last()
+	width, rows := x.widthAndRows()
 	if x.kind != float || width != l.in || len(x.shape) < 2 {
-		return nil, mismatch(x, wholes(int64s, []int{l.in, l.out}, nil))
+		return nil, mismatch(x, intTensor(int64s, []int{l.in, l.out}, nil))
 	}
-	m.spend(rows * l.out / 100 * l.in)
+	m.chargeBudget(rows * l.out / 100 * l.in)
 	out := m.floats(rows * l.out)
 	m.gemm.Dense(out, x.f, &l.weights, l.bias, rows, l.relu)
-	return []*tensor{floats(append(slices.Clone(x.shape[:len(x.shape)-1]), l.out), out)}, nil
+	return []*tensor{floatTensor(append(slices.Clone(x.shape[:len(x.shape)-1]), l.out), out)}, nil
 }

@@ -73,7 +73,7 @@ func Read(data []byte) (*Graph, error) {
 	if len(g.Inputs) == 0 {
 		return nil, errors.New("it has no inputs")
 	}
-	if err := g.try(); err != nil {
+	if err := g.checkWithTrialRows(); err != nil {
 		return nil, err
 	}
 	g.findClasses(m)
@@ -129,7 +129,7 @@ type Columns interface {
 
 // Run writes the outputs for n rows to dst [n × Outputs].
 func (g *Graph) Run(dst []float64, in Columns, n int) error {
-	m, _ := g.machines.Get().(*machine)
+	m, _ := g.machines.Get().(*runContext)
 	if m == nil {
 		m = newMachine()
 	}
@@ -150,7 +150,7 @@ func (g *Graph) Run(dst []float64, in Columns, n int) error {
 			}
 			continue
 		}
-		for i, at := 0, out.number(); i < out.len(); i++ {
+		for i, at := 0, out.floatReader(); i < out.len(); i++ {
 			to[i] = at(i)
 		}
 	}
@@ -158,7 +158,7 @@ func (g *Graph) Run(dst []float64, in Columns, n int) error {
 }
 
 // run computes the rows in [from, from+rows). The result is valid until m runs again.
-func (g *Graph) run(m *machine, in Columns, from, rows int) (*tensor, error) {
+func (g *Graph) run(m *runContext, in Columns, from, rows int) (*tensor, error) {
 	m.begin(rows * rowBudget)
 	tensors, at := make([]*tensor, len(g.ports)), 0
 	for i, p := range g.ports {
@@ -167,9 +167,9 @@ func (g *Graph) run(m *machine, in Columns, from, rows int) (*tensor, error) {
 			width = int(p.shape[1])
 		}
 		t := &tensor{kind: p.kind, shape: []int{rows, width}[:len(p.shape)]}
-		t.fill(m, rows*width)
+		t.allocate(m, rows*width)
 		for c := range width {
-			t.column(in, at+c, from, c, width)
+			t.copyInputColumn(in, at+c, from, c, width)
 		}
 		tensors[i] = t
 		at += width
@@ -179,8 +179,8 @@ func (g *Graph) run(m *machine, in Columns, from, rows int) (*tensor, error) {
 	return out, err
 }
 
-// fill allocates n elements for t.
-func (t *tensor) fill(m *machine, n int) {
+// allocate allocates n elements for t.
+func (t *tensor) allocate(m *runContext, n int) {
 	switch t.kind {
 	case float:
 		t.f = m.floats(n)
@@ -193,8 +193,8 @@ func (t *tensor) fill(m *machine, n int) {
 	}
 }
 
-// column copies input column i, starting at row from, into column c of t. t has width columns.
-func (t *tensor) column(in Columns, i, from, c, width int) {
+// copyInputColumn copies input column i, starting at row from, into column c of t. t has width columns.
+func (t *tensor) copyInputColumn(in Columns, i, from, c, width int) {
 	n := t.len() / width
 	if t.kind == texts {
 		for r, s := range in.Texts(i)[from : from+n] {
@@ -214,22 +214,22 @@ func (t *tensor) column(in Columns, i, from, c, width int) {
 		}
 	case bools:
 		for r, v := range x {
-			t.i[r*width+c] = bit(v != 0)
+			t.i[r*width+c] = boolToInt(v != 0)
 		}
 	default:
 		for r, v := range x {
-			t.i[r*width+c] = wholeOf(v)
+			t.i[r*width+c] = truncateToInt(v)
 		}
 	}
 }
 
-// trial provides synthetic rows for testing a graph: numbers of different sizes, a missing value, and texts.
-type trial struct {
+// trialRows provides synthetic rows for testing a graph: numbers of different sizes, a missing value, and texts.
+type trialRows struct {
 	inputs, rows int
 	only         int // index of the only row to provide, or -1 for all rows
 }
 
-func (t trial) cells(i int, f func(r int)) {
+func (t trialRows) cells(i int, f func(r int)) {
 	for r := range t.rows {
 		if t.only < 0 || t.only == r {
 			f(i + r)
@@ -237,22 +237,22 @@ func (t trial) cells(i int, f func(r int)) {
 	}
 }
 
-func (t trial) Numbers(i int) (out []float64) {
+func (t trialRows) Numbers(i int) (out []float64) {
 	t.cells(i, func(k int) { out = append(out, []float64{0, 1, 2.5, -1, math.NaN(), 40}[k%6]) })
 	return out
 }
 
-func (t trial) Texts(i int) (out []string) {
+func (t trialRows) Texts(i int) (out []string) {
 	t.cells(i, func(k int) { out = append(out, []string{"", "a", "b", "1"}[k%4]) })
 	return out
 }
 
-// try runs a few trial rows as a batch and one by one, and checks that the results agree. It also determines the number
+// checkWithTrialRows runs a few trial rows as a batch and one by one, and checks that the results agree. It also determines the number
 // of outputs and the number of rows per run.
-func (g *Graph) try() error {
+func (g *Graph) checkWithTrialRows() error {
 	const rows = 3
 	m := newMachine()
-	all, err := g.run(m, trial{len(g.Inputs), rows, -1}, 0, rows)
+	all, err := g.run(m, trialRows{len(g.Inputs), rows, -1}, 0, rows)
 	if err != nil {
 		return err
 	}
@@ -262,14 +262,14 @@ func (g *Graph) try() error {
 	g.Outputs = all.len() / rows
 	g.block = max(1, min(512, (1<<20)/(1+(rows*rowBudget-m.left)/rows)))
 	for r := range rows {
-		one, err := g.run(newMachine(), trial{len(g.Inputs), rows, r}, 0, 1)
+		one, err := g.run(newMachine(), trialRows{len(g.Inputs), rows, r}, 0, 1)
 		if err != nil {
 			return fmt.Errorf("for one row: %w", err)
 		}
 		if one.len() != g.Outputs {
 			return fmt.Errorf("it outputs %d numbers for a single row, but %d per row in a batch", one.len(), g.Outputs)
 		}
-		a, b := all.number(), one.number()
+		a, b := all.floatReader(), one.floatReader()
 		sum := 0.0
 		for k := range g.Outputs {
 			sum += b(k)
@@ -299,16 +299,16 @@ func (g *Graph) findClasses(m *model) {
 				g.Classes = classesOf(makers, m.fixed, o.name, g.Outputs)
 			}
 		default:
-			maker := origin(makers, o.name)
+			maker := sourceNode(makers, o.name)
 			if maker == nil {
 				continue
 			}
 			labelled = labelled || maker.op == "ZipMap" // ZipMap outputs a map from class to probability
 			if maker.op == "ZipMap" {
-				if names := textsOf(labelsOf(maker, "classlabels_int64s")); len(names) == g.Outputs {
+				if names := formatElements(labelsOf(maker, "classlabels_int64s")); len(names) == g.Outputs {
 					g.Classes = names
 				}
-				maker = origin(makers, maker.in[0])
+				maker = sourceNode(makers, maker.in[0])
 			}
 			g.Probabilities = maker != nil && (maker.op == "Sigmoid" || maker.op == "Softmax")
 			if maker != nil && maker.op == "LinearClassifier" && maker.attrs["post_transform"].s == "NONE" {
@@ -322,8 +322,8 @@ func (g *Graph) findClasses(m *model) {
 	}
 }
 
-// origin returns the node that computes a tensor's values, skipping nodes that only reshape, cast or copy them.
-func origin(makers map[string]*node, name string) *node {
+// sourceNode returns the node that computes a tensor's values, skipping nodes that only reshape, cast or copy them.
+func sourceNode(makers map[string]*node, name string) *node {
 	for range 100 {
 		n := makers[name]
 		if n == nil || !slices.Contains([]string{"Identity", "Reshape", "Squeeze", "Unsqueeze", "Flatten", "Cast", "Dropout"}, n.op) || len(n.in) == 0 {
@@ -337,13 +337,13 @@ func origin(makers map[string]*node, name string) *node {
 // classesOf returns the class names from which the label output is chosen. They come from a classifier's attributes or
 // from a constant list that the graph indexes.
 func classesOf(makers map[string]*node, fixed map[string]*tensor, label string, count int) []string {
-	n := origin(makers, label)
+	n := sourceNode(makers, label)
 	if n == nil {
 		return nil
 	}
 	of := func(t *tensor) []string {
 		if t != nil && t.len() == count {
-			return textsOf(t)
+			return formatElements(t)
 		}
 		return nil
 	}
@@ -355,7 +355,7 @@ func classesOf(makers map[string]*node, fixed map[string]*tensor, label string, 
 		}
 		return of(t)
 	case "LabelEncoder":
-		return of(n.pairsOf("value"))
+		return of(n.labelEncoderAttr("value"))
 	case "TreeEnsembleClassifier":
 		return of(labelsOf(n, "classlabels_int64s"))
 	case "LinearClassifier":
@@ -364,12 +364,12 @@ func classesOf(makers map[string]*node, fixed map[string]*tensor, label string, 
 	return nil
 }
 
-// textsOf formats the elements of t as text.
-func textsOf(t *tensor) []string {
+// formatElements formats the elements of t as text.
+func formatElements(t *tensor) []string {
 	if t.kind == texts {
 		return t.s
 	}
-	out, at := make([]string, t.len()), t.number()
+	out, at := make([]string, t.len()), t.floatReader()
 	for i := range out {
 		out[i] = strconv.FormatFloat(at(i), 'f', -1, 64)
 	}

@@ -40,11 +40,11 @@ func makeLinear(n *node, _ int64) (op, error) {
 	l.weights.Reset(kernel.Best(), kernel.Float32, l.out, l.in)
 	l.weights.PackT(weights)
 	var err error
-	l.post, err = transformOf(n)
+	l.post, err = postTransform(n)
 	return l.run, err
 }
 
-func (l *linear) run(m *machine, in []*tensor) ([]*tensor, error) {
+func (l *linear) run(m *runContext, in []*tensor) ([]*tensor, error) {
 	x, err := in[0].as(float)
 	if err != nil {
 		return nil, err
@@ -59,7 +59,7 @@ func (l *linear) run(m *machine, in []*tensor) ([]*tensor, error) {
 	if l.labels == nil && l.post == nil {
 		return scores, nil
 	}
-	_, rows := scores[0].last()
+	_, rows := scores[0].widthAndRows()
 	s := mapped(scores[0].f, func(v float32) float64 { return float64(v) })
 	outputs := l.out
 	if l.both {

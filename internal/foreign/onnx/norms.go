@@ -9,13 +9,13 @@ import (
 // makeBatchNorm builds the BatchNormalization op, which scales columns by statistics from training:
 // (x-mean)/√(variance+ε)·scale + bias.
 func makeBatchNorm(n *node, _ int64) (op, error) {
-	epsilon := n.number("epsilon", 1e-5)
-	return one(func(m *machine, in []*tensor) (*tensor, error) {
+	epsilon := n.floatAttr("epsilon", 1e-5)
+	return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 		x := in[0]
 		if len(x.shape) != 2 || x.kind != float {
 			return nil, fmt.Errorf("it takes rows of float, not %v %v", x.kind, x.shape)
 		}
-		width, rows := x.last()
+		width, rows := x.widthAndRows()
 		var by [4][]float32 // the op's constant inputs: scale, bias, mean and variance
 		for i := range by {
 			if by[i] = in[i+1].f; len(by[i]) != width {
@@ -32,16 +32,16 @@ func makeBatchNorm(n *node, _ int64) (op, error) {
 				out[r*width+k] = float32(float64((float64(v)-float64(by[2][k]))*factor[k]) + float64(by[1][k]))
 			}
 		}
-		return floats(x.shape, out), nil
+		return floatTensor(x.shape, out), nil
 	}), nil
 }
 
 // makeLayerNorm builds the LayerNormalization op, which scales each row by its own mean and variance.
 func makeLayerNorm(n *node, _ int64) (op, error) {
-	epsilon, axis := n.number("epsilon", 1e-5), n.whole("axis", -1)
-	return one(func(m *machine, in []*tensor) (*tensor, error) {
+	epsilon, axis := n.floatAttr("epsilon", 1e-5), n.intAttr("axis", -1)
+	return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 		x, scale := in[0], in[1]
-		width, _ := x.last()
+		width, _ := x.widthAndRows()
 		if k, err := axisOf(axis, len(x.shape)); err != nil || k != len(x.shape)-1 || x.kind != float || len(scale.f) != width || width == 0 {
 			return nil, mismatch(x, scale)
 		}
@@ -68,31 +68,31 @@ func makeLayerNorm(n *node, _ int64) (op, error) {
 				out[i+k] = float32(float64((float64(v)-mean)*by*float64(scale.f[k])) + float64(bias[k]))
 			}
 		}
-		return floats(x.shape, out), nil
+		return floatTensor(x.shape, out), nil
 	}), nil
 }
 
 // makeLpNorm builds the LpNormalization op, which divides each row by its L1 or L2 norm.
 func makeLpNorm(n *node, _ int64) (op, error) {
-	p, axis := n.whole("p", 2), n.whole("axis", -1)
+	p, axis := n.intAttr("p", 2), n.intAttr("axis", -1)
 	if p != 1 && p != 2 {
 		return nil, fmt.Errorf("p=%d is not supported", p)
 	}
-	return one(func(m *machine, in []*tensor) (*tensor, error) {
+	return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 		if k, err := axisOf(axis, len(in[0].shape)); err != nil || k != len(in[0].shape)-1 {
 			return nil, fmt.Errorf("axis %d of shape %v is not supported: only the last axis is", axis, in[0].shape)
 		}
-		return normalized(m, in[0], map[int64]string{1: "L1", 2: "L2"}[p])
+		return normalizeRows(m, in[0], map[int64]string{1: "L1", 2: "L2"}[p])
 	}), nil
 }
 
-// normalized divides each row by its norm: the sum of its absolute values, its Euclidean length, or the largest absolute value.
-func normalized(m *machine, x *tensor, norm string) (*tensor, error) {
+// normalizeRows divides each row by its norm: the sum of its absolute values, its Euclidean length, or the largest absolute value.
+func normalizeRows(m *runContext, x *tensor, norm string) (*tensor, error) {
 	f, err := x.as(float)
 	if err != nil {
 		return nil, err
 	}
-	width, _ := f.last()
+	width, _ := f.widthAndRows()
 	out := m.floats(len(f.f))
 	copy(out, f.f)
 	for i := 0; width > 0 && i < len(out); i += width {
@@ -116,5 +116,5 @@ func normalized(m *machine, x *tensor, norm string) (*tensor, error) {
 			}
 		}
 	}
-	return floats(slices.Clone(f.shape), out), nil
+	return floatTensor(slices.Clone(f.shape), out), nil
 }

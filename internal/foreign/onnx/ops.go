@@ -8,46 +8,46 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// A maker builds the op for a node from the node's attributes. version is the opset version of the node's domain.
-type maker struct {
+// A opBuilder builds the op for a node from the node's attributes. version is the opset version of the node's domain.
+type opBuilder struct {
 	least int // minimum number of inputs
 	make  func(n *node, version int64) (op, error)
 }
 
-// plain returns the maker of an op that has no attributes.
-func plain(least int, f func(m *machine, in []*tensor) (*tensor, error)) maker {
-	return maker{least, func(*node, int64) (op, error) { return one(f), nil }}
+// opWithoutAttrs returns the maker of an op that has no attributes.
+func opWithoutAttrs(least int, f func(m *runContext, in []*tensor) (*tensor, error)) opBuilder {
+	return opBuilder{least, func(*node, int64) (op, error) { return singleOutputOp(f), nil }}
 }
 
-func same(_ *machine, in []*tensor) (*tensor, error) { return in[0], nil }
+func identityOp(_ *runContext, in []*tensor) (*tensor, error) { return in[0], nil }
 
 // opsOf returns the supported ops, by domain and name.
-func opsOf() map[string]map[string]maker {
-	return map[string]map[string]maker{
+func opsOf() map[string]map[string]opBuilder {
+	return map[string]map[string]opBuilder{
 		"": {
-			"Identity": plain(1, same), "Dropout": plain(1, same), "Constant": {0, makeConstant}, "ConstantOfShape": {1, makeFilled},
-			"Cast": {1, makeCast}, "CastLike": plain(2, func(m *machine, in []*tensor) (*tensor, error) { return in[0].as(in[1].kind) }),
+			"Identity": opWithoutAttrs(1, identityOp), "Dropout": opWithoutAttrs(1, identityOp), "Constant": {0, makeConstant}, "ConstantOfShape": {1, makeFilled},
+			"Cast": {1, makeCast}, "CastLike": opWithoutAttrs(2, func(m *runContext, in []*tensor) (*tensor, error) { return in[0].as(in[1].kind) }),
 
-			"Concat": {1, makeConcat}, "Expand": plain(2, expand), "Flatten": {1, makeFlatten}, "Gather": {2, makeGather}, "Reshape": plain(2, reshape), "Shape": {1, makeShape},
+			"Concat": {1, makeConcat}, "Expand": opWithoutAttrs(2, expand), "Flatten": {1, makeFlatten}, "Gather": {2, makeGather}, "Reshape": opWithoutAttrs(2, reshape), "Shape": {1, makeShape},
 			"Slice": {1, makeSlice}, "Split": {1, makeSplit}, "Squeeze": {1, makeSqueeze}, "Transpose": {1, makeTranspose}, "Unsqueeze": {1, makeUnsqueeze},
 
 			"Add": arithmetic(add[float32], add[float64], add[int64]), "Sub": arithmetic(sub[float32], sub[float64], sub[int64]),
 			"Mul": arithmetic(mul[float32], mul[float64], mul[int64]), "Div": arithmetic(div[float32], div[float64], divInts),
-			"Max": {1, chain(arithmetic(larger[float32], larger[float64], larger[int64]))}, "Min": {1, chain(arithmetic(smaller[float32], smaller[float64], smaller[int64]))},
-			"Sum": {1, chain(arithmetic(add[float32], add[float64], add[int64]))}, "Pow": plain(2, power), "Mod": {2, makeMod}, "PRelu": arithmetic(leaky[float32], leaky[float64], nil),
+			"Max": {1, variadicOp(arithmetic(larger[float32], larger[float64], larger[int64]))}, "Min": {1, variadicOp(arithmetic(smaller[float32], smaller[float64], smaller[int64]))},
+			"Sum": {1, variadicOp(arithmetic(add[float32], add[float64], add[int64]))}, "Pow": opWithoutAttrs(2, power), "Mod": {2, makeMod}, "PRelu": arithmetic(leakyReLU[float32], leakyReLU[float64], nil),
 			"Less": compare(less), "LessOrEqual": compare(less | equal), "Greater": compare(greater), "GreaterOrEqual": compare(greater | equal), "Equal": compare(equal),
 			"And": logic(func(x, y int64) int64 { return x & y }), "Or": logic(func(x, y int64) int64 { return x | y }), "Xor": logic(func(x, y int64) int64 { return x ^ y }),
-			"Not": plain(1, not), "Where": plain(3, where), "IsNaN": plain(1, isNaN), "IsInf": {1, makeIsInf}, "Clip": {1, makeClip},
+			"Not": opWithoutAttrs(1, not), "Where": opWithoutAttrs(3, where), "IsNaN": opWithoutAttrs(1, isNaN), "IsInf": {1, makeIsInf}, "Clip": {1, makeClip},
 
 			"Abs": unary(math.Abs), "Ceil": unary(math.Ceil), "Erf": unary(erf), "Exp": unary(kernel.Exp), "Floor": unary(math.Floor), "Log": unary(kernel.Log), "Neg": unary(func(x float64) float64 { return -x }),
 			"Reciprocal": unary(func(x float64) float64 { return 1 / x }), "Round": unary(math.RoundToEven), "Sigmoid": unary(sigmoid), "Sign": unary(sign), "Softplus": unary(softplus),
 			"Softsign": unary(func(x float64) float64 { return x / (1 + math.Abs(x)) }), "Sqrt": unary(math.Sqrt), "Tanh": unary(tanh),
 			"HardSwish": unary(func(x float64) float64 { return x * min(max(x/6+0.5, 0), 1) }), "Mish": unary(func(x float64) float64 { return x * tanh(softplus(x)) }),
-			"Relu": plain(1, relu), "Gelu": {1, makeGelu}, "Elu": activation(1, func(x, a float64) float64 { return a * (kernel.Exp(x) - 1) }),
+			"Relu": opWithoutAttrs(1, relu), "Gelu": {1, makeGelu}, "Elu": activation(1, func(x, a float64) float64 { return a * (kernel.Exp(x) - 1) }),
 			"Celu": activation(1, func(x, a float64) float64 { return a * (kernel.Exp(x/a) - 1) }), "LeakyRelu": activation(0.01, func(x, a float64) float64 { return a * x }),
 			"Selu": {1, makeSelu}, "HardSigmoid": {1, makeHardSigmoid},
 
-			"MatMul": plain(2, matMul), "Gemm": {2, makeGemm}, "Softmax": {1, makeSoftmax(false)}, "LogSoftmax": {1, makeSoftmax(true)}, "ArgMax": {1, makeArgMax(1)}, "ArgMin": {1, makeArgMax(-1)},
+			"MatMul": opWithoutAttrs(2, matMul), "Gemm": {2, makeGemm}, "Softmax": {1, makeSoftmax(false)}, "LogSoftmax": {1, makeSoftmax(true)}, "ArgMax": {1, makeArgMax(1)}, "ArgMin": {1, makeArgMax(-1)},
 			"ReduceSum": reduce(sums), "ReduceMean": reduce(means), "ReduceMax": reduce(maxima), "ReduceMin": reduce(minima), "ReduceProd": reduce(products), "ReduceL1": reduce(absolutes),
 			"ReduceL2": reduce(lengths), "ReduceSumSquare": reduce(squares), "ReduceLogSumExp": reduce(logSums), "ReduceLogSum": reduce(sumLogs),
 			"BatchNormalization": {5, makeBatchNorm}, "LayerNormalization": {2, makeLayerNorm}, "LpNormalization": {1, makeLpNorm},
@@ -55,7 +55,7 @@ func opsOf() map[string]map[string]maker {
 		mlDomain: {
 			"TreeEnsembleClassifier": {1, makeTrees}, "TreeEnsembleRegressor": {1, makeTrees}, "LinearClassifier": {1, makeLinear}, "LinearRegressor": {1, makeLinear},
 			"Scaler": {1, makeScaler}, "Normalizer": {1, makeNormalizer}, "Imputer": {1, makeImputer}, "Binarizer": {1, makeBinarizer}, "OneHotEncoder": {1, makeOneHot},
-			"LabelEncoder": {1, makeLabelEncoder}, "ArrayFeatureExtractor": plain(2, extract), "FeatureVectorizer": plain(1, vectorize), "ZipMap": plain(1, same),
+			"LabelEncoder": {1, makeLabelEncoder}, "ArrayFeatureExtractor": opWithoutAttrs(2, arrayFeatureExtractor), "FeatureVectorizer": opWithoutAttrs(1, featureVectorizer), "ZipMap": opWithoutAttrs(1, identityOp),
 		},
 	}
 }
@@ -67,13 +67,13 @@ func makeConstant(n *node, _ int64) (op, error) {
 		case "value":
 			t = a.t
 		case "value_float":
-			t = floats(nil, []float32{a.f})
+			t = floatTensor(nil, []float32{a.f})
 		case "value_floats":
-			t = floats([]int{len(a.floats)}, a.floats)
+			t = floatTensor([]int{len(a.floats)}, a.floats)
 		case "value_int":
-			t = wholes(int64s, nil, []int64{a.i})
+			t = intTensor(int64s, nil, []int64{a.i})
 		case "value_ints":
-			t = wholes(int64s, []int{len(a.ints)}, a.ints)
+			t = intTensor(int64s, []int{len(a.ints)}, a.ints)
 		case "value_string":
 			t = &tensor{kind: texts, s: []string{a.s}}
 		case "value_strings":
@@ -83,26 +83,26 @@ func makeConstant(n *node, _ int64) (op, error) {
 	if t == nil {
 		return nil, errors.New("it has no value")
 	}
-	return one(func(*machine, []*tensor) (*tensor, error) { return t, nil }), nil
+	return singleOutputOp(func(*runContext, []*tensor) (*tensor, error) { return t, nil }), nil
 }
 
 func makeFilled(n *node, _ int64) (op, error) {
 	v := n.attrs["value"].t
 	if v == nil {
-		v = floats([]int{1}, []float32{0})
+		v = floatTensor([]int{1}, []float32{0})
 	}
 	if v.len() != 1 {
 		return nil, fmt.Errorf("its value has shape %v, but must be a single element", v.shape)
 	}
-	return one(func(m *machine, in []*tensor) (*tensor, error) {
+	return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 		to := ints(in[0])
 		m.spendShape(to)
-		return v.pick(to, make([]int, size(to))), nil
+		return v.gather(to, make([]int, elementCount(to))), nil
 	}), nil
 }
 
 // spendShape calls spend for a tensor whose shape comes from the file, guarding against overflow.
-func (m *machine) spendShape(shape []int) {
+func (m *runContext) spendShape(shape []int) {
 	n := 1
 	for _, d := range shape {
 		if d < 0 || d > 0 && n > m.left/d {
@@ -110,14 +110,14 @@ func (m *machine) spendShape(shape []int) {
 		}
 		n *= d
 	}
-	m.spend(n)
+	m.chargeBudget(n)
 }
 
 func makeCast(n *node, _ int64) (op, error) {
-	to := kind(n.attrs["to"].i)
+	to := elementType(n.attrs["to"].i)
 	switch to {
 	case float, double, int32s, int64s, bools, texts:
-		return one(func(_ *machine, in []*tensor) (*tensor, error) { return in[0].as(to) }), nil
+		return singleOutputOp(func(_ *runContext, in []*tensor) (*tensor, error) { return in[0].as(to) }), nil
 	}
 	return nil, fmt.Errorf("to %v", to)
 }
@@ -127,15 +127,15 @@ func mismatch(a, b *tensor) error {
 	return fmt.Errorf("%v %v and %v %v are incompatible", a.kind, a.shape, b.kind, b.shape)
 }
 
-// number returns a float attribute, or the given default if the node lacks it.
-func (n *node) number(name string, otherwise float64) float64 {
+// floatAttr returns a float attribute, or the given default if the node lacks it.
+func (n *node) floatAttr(name string, otherwise float64) float64 {
 	if a, ok := n.attrs[name]; ok {
 		return float64(a.f)
 	}
 	return otherwise
 }
 
-func (n *node) whole(name string, otherwise int64) int64 {
+func (n *node) intAttr(name string, otherwise int64) int64 {
 	if a, ok := n.attrs[name]; ok {
 		return a.i
 	}

@@ -37,20 +37,20 @@ var (
 	}, nil}
 )
 
-func reduce(r reduction) maker {
-	return maker{1, func(n *node, _ int64) (op, error) {
-		keep, older, idle := n.whole("keepdims", 1) != 0, n.attrs["axes"].ints, n.whole("noop_with_empty_axes", 0) != 0
-		return one(func(m *machine, in []*tensor) (*tensor, error) {
-			axes := listOf(in, 1, older)
+func reduce(r reduction) opBuilder {
+	return opBuilder{1, func(n *node, _ int64) (op, error) {
+		keep, older, idle := n.intAttr("keepdims", 1) != 0, n.attrs["axes"].ints, n.intAttr("noop_with_empty_axes", 0) != 0
+		return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
+			axes := intListArg(in, 1, older)
 			if len(axes) == 0 && idle {
 				return in[0], nil
 			}
-			return r.of(m, in[0], axes, keep)
+			return r.apply(m, in[0], axes, keep)
 		}), nil
 	}}
 }
 
-func (r reduction) of(m *machine, x *tensor, axes []int64, keep bool) (*tensor, error) {
+func (r reduction) apply(m *runContext, x *tensor, axes []int64, keep bool) (*tensor, error) {
 	if x.kind == texts || x.kind == bools {
 		return nil, fmt.Errorf("it takes numbers, not %v", x.kind)
 	}
@@ -75,12 +75,12 @@ func (r reduction) of(m *machine, x *tensor, axes []int64, keep bool) (*tensor, 
 			shape = append(shape, single[i])
 		}
 	}
-	m.spend(x.len() + size(single))
-	out := make([]float64, size(single))
+	m.chargeBudget(x.len() + elementCount(single))
+	out := make([]float64, elementCount(single))
 	for i := range out {
 		out[i] = r.start
 	}
-	at := x.number()
+	at := x.floatReader()
 	for i, to := range broadcastIndexes(single, x.shape) {
 		out[to] = r.add(out[to], at(i))
 	}
@@ -97,15 +97,15 @@ func (r reduction) of(m *machine, x *tensor, axes []int64, keep bool) (*tensor, 
 // ones. With a sign of -1 it builds ArgMin.
 func makeArgMax(sign float64) func(n *node, _ int64) (op, error) {
 	return func(n *node, _ int64) (op, error) {
-		axis, keep, last := n.whole("axis", 0), n.whole("keepdims", 1) != 0, n.whole("select_last_index", 0) != 0
-		return one(func(m *machine, in []*tensor) (*tensor, error) {
+		axis, keep, last := n.intAttr("axis", 0), n.intAttr("keepdims", 1) != 0, n.intAttr("select_last_index", 0) != 0
+		return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 			x := in[0]
-			width, rows := x.last()
+			width, rows := x.widthAndRows()
 			if k, err := axisOf(axis, len(x.shape)); err != nil || k != len(x.shape)-1 || width == 0 {
 				return nil, fmt.Errorf("axis %d of shape %v is not supported: only a non-empty last axis is", axis, x.shape)
 			}
-			m.spend(rows)
-			at, out := x.number(), make([]int64, rows)
+			m.chargeBudget(rows)
+			at, out := x.floatReader(), make([]int64, rows)
 			for r := range out {
 				best := r * width
 				for i := r*width + 1; i < (r+1)*width; i++ {
@@ -119,7 +119,7 @@ func makeArgMax(sign float64) func(n *node, _ int64) (op, error) {
 			if keep {
 				shape = append(shape, 1)
 			}
-			return wholes(int64s, shape, out), nil
+			return intTensor(int64s, shape, out), nil
 		}), nil
 	}
 }
@@ -132,10 +132,10 @@ func makeSoftmax(log bool) func(n *node, version int64) (op, error) {
 		if version < 13 {
 			otherwise = 1
 		}
-		axis := n.whole("axis", otherwise)
-		return one(func(m *machine, in []*tensor) (*tensor, error) {
+		axis := n.intAttr("axis", otherwise)
+		return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 			x := in[0]
-			width, _ := x.last()
+			width, _ := x.widthAndRows()
 			if k, err := axisOf(axis, len(x.shape)); err != nil || k != len(x.shape)-1 || width == 0 {
 				return nil, fmt.Errorf("axis %d of shape %v is not supported: only a non-empty last axis is", axis, x.shape)
 			}
@@ -143,7 +143,7 @@ func makeSoftmax(log bool) func(n *node, version int64) (op, error) {
 			if err != nil {
 				return nil, err
 			}
-			m.spend(x.len())
+			m.chargeBudget(x.len())
 			out := make([]float64, len(f.d))
 			for i := 0; i < len(out); i += width {
 				softmax(out[i:i+width], f.d[i:i+width], log)

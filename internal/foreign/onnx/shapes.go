@@ -9,9 +9,9 @@ import (
 // This file has the ops that reorder or reshape elements. Later opsets moved some arguments from attributes to inputs,
 // and these ops accept both forms.
 
-// listOf returns the integers of input i. If that input is absent, it returns older, the attribute that earlier opsets
+// intListArg returns the integers of input i. If that input is absent, it returns older, the attribute that earlier opsets
 // use instead.
-func listOf(in []*tensor, i int, older []int64) []int64 {
+func intListArg(in []*tensor, i int, older []int64) []int64 {
 	if i < len(in) && in[i] != nil {
 		return in[i].i
 	}
@@ -19,8 +19,8 @@ func listOf(in []*tensor, i int, older []int64) []int64 {
 }
 
 func makeShape(n *node, _ int64) (op, error) {
-	start, end := n.whole("start", 0), n.whole("end", math.MaxInt64)
-	return one(func(_ *machine, in []*tensor) (*tensor, error) {
+	start, end := n.intAttr("start", 0), n.intAttr("end", math.MaxInt64)
+	return singleOutputOp(func(_ *runContext, in []*tensor) (*tensor, error) {
 		rank := int64(len(in[0].shape))
 		clamp := func(axis int64) int64 {
 			if axis < 0 {
@@ -29,24 +29,24 @@ func makeShape(n *node, _ int64) (op, error) {
 			return min(max(axis, 0), rank)
 		}
 		part := in[0].shape[clamp(start):max(clamp(start), clamp(end))]
-		return wholes(int64s, []int{len(part)}, mapped(part, func(d int) int64 { return int64(d) })), nil
+		return intTensor(int64s, []int{len(part)}, mapped(part, func(d int) int64 { return int64(d) })), nil
 	}), nil
 }
 
 func makeConcat(n *node, _ int64) (op, error) {
-	axis := n.whole("axis", 0)
-	return one(func(m *machine, in []*tensor) (*tensor, error) {
+	axis := n.intAttr("axis", 0)
+	return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 		total := 0
 		for _, t := range in {
 			total += t.len()
 		}
-		m.spend(total)
-		return join(in, axis)
+		m.chargeBudget(total)
+		return concatTensors(in, axis)
 	}), nil
 }
 
-// join concatenates tensors along an axis.
-func join(in []*tensor, axis int64) (*tensor, error) {
+// concatTensors concatenates tensors along an axis.
+func concatTensors(in []*tensor, axis int64) (*tensor, error) {
 	if len(in) == 1 {
 		return in[0], nil
 	}
@@ -62,22 +62,22 @@ func join(in []*tensor, axis int64) (*tensor, error) {
 		}
 		shape[k] += t.shape[k]
 	}
-	outer, total := size(shape[:k]), size(shape)
+	outer, total := elementCount(shape[:k]), elementCount(shape)
 	out := &tensor{kind: in[0].kind, shape: shape}
 	switch out.kind {
 	case float:
-		out.f = joined(in, outer, total, func(t *tensor) []float32 { return t.f })
+		out.f = concatElements(in, outer, total, func(t *tensor) []float32 { return t.f })
 	case double:
-		out.d = joined(in, outer, total, func(t *tensor) []float64 { return t.d })
+		out.d = concatElements(in, outer, total, func(t *tensor) []float64 { return t.d })
 	case texts:
-		out.s = joined(in, outer, total, func(t *tensor) []string { return t.s })
+		out.s = concatElements(in, outer, total, func(t *tensor) []string { return t.s })
 	default:
-		out.i = joined(in, outer, total, func(t *tensor) []int64 { return t.i })
+		out.i = concatElements(in, outer, total, func(t *tensor) []int64 { return t.i })
 	}
 	return out, nil
 }
 
-func joined[T any](in []*tensor, outer, total int, of func(*tensor) []T) []T {
+func concatElements[T any](in []*tensor, outer, total int, of func(*tensor) []T) []T {
 	out := make([]T, total)
 	if outer == 0 {
 		return out
@@ -102,7 +102,7 @@ func joined[T any](in []*tensor, outer, total int, of func(*tensor) []T) []T {
 
 // reshape implements the Reshape op. In the new shape, 0 keeps a dimension, and -1 is inferred from the number of
 // elements.
-func reshape(_ *machine, in []*tensor) (*tensor, error) {
+func reshape(_ *runContext, in []*tensor) (*tensor, error) {
 	to := ints(in[1])
 	n, free := 1, -1
 	for i, d := range to {
@@ -124,15 +124,15 @@ func reshape(_ *machine, in []*tensor) (*tensor, error) {
 			to[free] = in[0].len() / n
 		}
 	}
-	if size(to) != in[0].len() {
+	if elementCount(to) != in[0].len() {
 		return nil, fmt.Errorf("%v cannot be reshaped to %v", in[0].shape, to)
 	}
 	return in[0].reshaped(to), nil
 }
 
 func makeFlatten(n *node, _ int64) (op, error) {
-	axis := int(n.whole("axis", 1))
-	return one(func(_ *machine, in []*tensor) (*tensor, error) {
+	axis := int(n.intAttr("axis", 1))
+	return singleOutputOp(func(_ *runContext, in []*tensor) (*tensor, error) {
 		k := axis
 		if k < 0 {
 			k += len(in[0].shape)
@@ -140,32 +140,32 @@ func makeFlatten(n *node, _ int64) (op, error) {
 		if k < 0 || k > len(in[0].shape) {
 			return nil, fmt.Errorf("axis %d is out of range for %d dimensions", axis, len(in[0].shape))
 		}
-		return in[0].reshaped([]int{size(in[0].shape[:k]), size(in[0].shape[k:])}), nil
+		return in[0].reshaped([]int{elementCount(in[0].shape[:k]), elementCount(in[0].shape[k:])}), nil
 	}), nil
 }
 
-func expand(m *machine, in []*tensor) (*tensor, error) {
+func expand(m *runContext, in []*tensor) (*tensor, error) {
 	to, err := broadcastShape(m, in[0].shape, ints(in[1]))
 	if err != nil {
 		return nil, err
 	}
-	return in[0].pick(to, broadcastIndexes(in[0].shape, to)), nil
+	return in[0].gather(to, broadcastIndexes(in[0].shape, to)), nil
 }
 
 // makeGather builds the Gather op, which selects slices by index. An index out of range gives missing values, as for
 // the embedding of an unknown category.
 func makeGather(n *node, _ int64) (op, error) {
-	axis := n.whole("axis", 0)
-	return one(func(m *machine, in []*tensor) (*tensor, error) {
+	axis := n.intAttr("axis", 0)
+	return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 		x, index := in[0], in[1]
 		k, err := axisOf(axis, len(x.shape))
 		if err != nil || index.i == nil && index.len() > 0 {
 			return nil, mismatch(x, index)
 		}
-		outer, d, inner := size(x.shape[:k]), x.shape[k], size(x.shape[k+1:])
+		outer, d, inner := elementCount(x.shape[:k]), x.shape[k], elementCount(x.shape[k+1:])
 		shape := slices.Concat(x.shape[:k], index.shape, x.shape[k+1:])
 		m.spendShape(shape)
-		at := make([]int, 0, size(shape))
+		at := make([]int, 0, elementCount(shape))
 		for o := range outer {
 			for _, i := range index.i {
 				if i < 0 {
@@ -180,14 +180,14 @@ func makeGather(n *node, _ int64) (op, error) {
 				}
 			}
 		}
-		return x.pick(shape, at), nil
+		return x.gather(shape, at), nil
 	}), nil
 }
 
 func makeSqueeze(n *node, _ int64) (op, error) {
 	older := n.attrs["axes"].ints
-	return one(func(_ *machine, in []*tensor) (*tensor, error) {
-		axes := listOf(in, 1, older)
+	return singleOutputOp(func(_ *runContext, in []*tensor) (*tensor, error) {
+		axes := intListArg(in, 1, older)
 		var shape []int
 		for i, d := range in[0].shape {
 			gone := d == 1
@@ -198,7 +198,7 @@ func makeSqueeze(n *node, _ int64) (op, error) {
 				shape = append(shape, d)
 			}
 		}
-		if size(shape) != in[0].len() {
+		if elementCount(shape) != in[0].len() {
 			return nil, fmt.Errorf("shape %v cannot be squeezed at axes %v", in[0].shape, axes)
 		}
 		return in[0].reshaped(shape), nil
@@ -207,8 +207,8 @@ func makeSqueeze(n *node, _ int64) (op, error) {
 
 func makeUnsqueeze(n *node, _ int64) (op, error) {
 	older := n.attrs["axes"].ints
-	return one(func(_ *machine, in []*tensor) (*tensor, error) {
-		axes := listOf(in, 1, older)
+	return singleOutputOp(func(_ *runContext, in []*tensor) (*tensor, error) {
+		axes := intListArg(in, 1, older)
 		fresh := make([]bool, len(in[0].shape)+len(axes))
 		for _, a := range axes {
 			k, err := axisOf(a, len(fresh))
@@ -230,11 +230,11 @@ func makeUnsqueeze(n *node, _ int64) (op, error) {
 
 func makeTranspose(n *node, _ int64) (op, error) {
 	order := n.attrs["perm"].ints
-	return one(func(m *machine, in []*tensor) (*tensor, error) { return transpose(m, in[0], order) }), nil
+	return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) { return transpose(m, in[0], order) }), nil
 }
 
 // transpose permutes the dimensions of x. An empty order reverses them.
-func transpose(m *machine, x *tensor, order []int64) (*tensor, error) {
+func transpose(m *runContext, x *tensor, order []int64) (*tensor, error) {
 	by := mapped(order, func(x int64) int { return int(x) })
 	if len(by) == 0 {
 		for i := range x.shape {
@@ -244,7 +244,7 @@ func transpose(m *machine, x *tensor, order []int64) (*tensor, error) {
 	if sorted := slices.Sorted(slices.Values(by)); len(by) != len(x.shape) || len(by) > 0 && (sorted[0] != 0 || sorted[len(by)-1] != len(by)-1 || len(slices.Compact(sorted)) != len(by)) {
 		return nil, fmt.Errorf("shape %v cannot be transposed to the order %v", x.shape, by)
 	}
-	m.spend(x.len())
+	m.chargeBudget(x.len())
 	stride, s := make([]int, len(x.shape)), 1
 	for i := len(x.shape) - 1; i >= 0; i-- {
 		stride[i], s = s, s*x.shape[i]
@@ -266,15 +266,15 @@ func transpose(m *machine, x *tensor, order []int64) (*tensor, error) {
 			index[k] = 0
 		}
 	}
-	return x.pick(shape, at), nil
+	return x.gather(shape, at), nil
 }
 
 // makeSlice builds the Slice op, whose arguments are starts, ends, axes and steps.
 func makeSlice(n *node, _ int64) (op, error) {
 	from, to, along := n.attrs["starts"].ints, n.attrs["ends"].ints, n.attrs["axes"].ints
-	return one(func(m *machine, in []*tensor) (*tensor, error) {
+	return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 		x := in[0]
-		starts, ends, axes, steps := listOf(in, 1, from), listOf(in, 2, to), listOf(in, 3, along), listOf(in, 4, nil)
+		starts, ends, axes, steps := intListArg(in, 1, from), intListArg(in, 2, to), intListArg(in, 3, along), intListArg(in, 4, nil)
 		if len(ends) != len(starts) || axes != nil && len(axes) != len(starts) || steps != nil && len(steps) != len(starts) {
 			return nil, fmt.Errorf("starts %v, ends %v, axes %v and steps %v have different lengths", starts, ends, axes, steps)
 		}
@@ -290,7 +290,7 @@ func makeSlice(n *node, _ int64) (op, error) {
 			if err != nil {
 				return nil, err
 			}
-			if x, err = part(m, x, k, starts[j], ends[j], step); err != nil {
+			if x, err = sliceDimension(m, x, k, starts[j], ends[j], step); err != nil {
 				return nil, err
 			}
 		}
@@ -298,8 +298,8 @@ func makeSlice(n *node, _ int64) (op, error) {
 	}), nil
 }
 
-// part slices dimension k of x. It takes the indexes from, from+step, and so on, up to the exclusive bound to.
-func part(m *machine, x *tensor, k int, from, to, step int64) (*tensor, error) {
+// sliceDimension slices dimension k of x. It takes the indexes from, from+step, and so on, up to the exclusive bound to.
+func sliceDimension(m *runContext, x *tensor, k int, from, to, step int64) (*tensor, error) {
 	d := int64(x.shape[k])
 	if step < 1 || step > math.MaxInt32 {
 		return nil, fmt.Errorf("a step of %d is not supported", step)
@@ -311,11 +311,11 @@ func part(m *machine, x *tensor, k int, from, to, step int64) (*tensor, error) {
 		return min(max(i, 0), d)
 	}
 	from, to = inside(from), inside(to)
-	outer, inner := size(x.shape[:k]), size(x.shape[k+1:])
+	outer, inner := elementCount(x.shape[:k]), elementCount(x.shape[k+1:])
 	shape := slices.Clone(x.shape)
 	shape[k] = int(max(0, (to-from+step-1)/step))
 	m.spendShape(shape)
-	at := make([]int, 0, size(shape))
+	at := make([]int, 0, elementCount(shape))
 	for o := range outer {
 		for i := from; i < to; i += step {
 			for e := range inner {
@@ -323,19 +323,19 @@ func part(m *machine, x *tensor, k int, from, to, step int64) (*tensor, error) {
 			}
 		}
 	}
-	return x.pick(shape, at), nil
+	return x.gather(shape, at), nil
 }
 
 func makeSplit(n *node, _ int64) (op, error) {
-	axis, older, outputs := n.whole("axis", 0), n.attrs["split"].ints, int64(len(n.out))
-	return func(m *machine, in []*tensor) ([]*tensor, error) {
+	axis, older, outputs := n.intAttr("axis", 0), n.attrs["split"].ints, int64(len(n.out))
+	return func(m *runContext, in []*tensor) ([]*tensor, error) {
 		x := in[0]
 		k, err := axisOf(axis, len(x.shape))
 		if err != nil {
 			return nil, err
 		}
 		d := int64(x.shape[k])
-		lengths := listOf(in, 1, older)
+		lengths := intListArg(in, 1, older)
 		if lengths == nil {
 			each := (d + outputs - 1) / outputs
 			for i := range outputs {
@@ -348,7 +348,7 @@ func makeSplit(n *node, _ int64) (op, error) {
 			if l < 0 || l > d-from {
 				return nil, fmt.Errorf("shape %v cannot be split into lengths %v", x.shape, lengths)
 			}
-			t, err := part(m, x, k, from, from+l, 1)
+			t, err := sliceDimension(m, x, k, from, from+l, 1)
 			if err != nil {
 				return nil, err
 			}
@@ -358,11 +358,11 @@ func makeSplit(n *node, _ int64) (op, error) {
 	}, nil
 }
 
-// extract implements ArrayFeatureExtractor, which selects columns from each row.
-func extract(m *machine, in []*tensor) (*tensor, error) {
+// arrayFeatureExtractor implements ArrayFeatureExtractor, which selects columns from each row.
+func arrayFeatureExtractor(m *runContext, in []*tensor) (*tensor, error) {
 	x, index := in[0], in[1].i
-	width, rows := x.last()
-	m.spend(rows * len(index))
+	width, rows := x.widthAndRows()
+	m.chargeBudget(rows * len(index))
 	at := make([]int, 0, rows*len(index))
 	for r := range rows {
 		for _, i := range index {
@@ -376,11 +376,11 @@ func extract(m *machine, in []*tensor) (*tensor, error) {
 	if len(x.shape) > 1 {
 		shape = append(slices.Clone(x.shape[:len(x.shape)-1]), len(index))
 	}
-	return x.pick(shape, at), nil
+	return x.gather(shape, at), nil
 }
 
-// vectorize implements FeatureVectorizer, which converts tensors to float and concatenates their columns.
-func vectorize(m *machine, in []*tensor) (*tensor, error) {
+// featureVectorizer implements FeatureVectorizer, which converts tensors to float and concatenates their columns.
+func featureVectorizer(m *runContext, in []*tensor) (*tensor, error) {
 	all := make([]*tensor, len(in))
 	for i, t := range in {
 		f, err := t.as(float)
@@ -391,7 +391,7 @@ func vectorize(m *machine, in []*tensor) (*tensor, error) {
 			f = f.reshaped([]int{f.shape[0], 1})
 		}
 		all[i] = f
-		m.spend(f.len())
+		m.chargeBudget(f.len())
 	}
-	return join(all, 1)
+	return concatTensors(all, 1)
 }

@@ -7,20 +7,20 @@ import (
 	"strings"
 )
 
-// kind is the type of a tensor's elements, numbered as in onnx.proto.
-type kind int
+// elementType is the type of a tensor's elements, numbered as in onnx.proto.
+type elementType int
 
 const (
-	float  kind = 1
-	int32s kind = 6
-	int64s kind = 7
-	texts  kind = 8
-	bools  kind = 9
-	double kind = 11
+	float  elementType = 1
+	int32s elementType = 6
+	int64s elementType = 7
+	texts  elementType = 8
+	bools  elementType = 9
+	double elementType = 11
 )
 
-func (k kind) String() string {
-	if s, ok := map[kind]string{float: "float", int32s: "int32", int64s: "int64", texts: "string", bools: "bool", double: "double"}[k]; ok {
+func (k elementType) String() string {
+	if s, ok := map[elementType]string{float: "float", int32s: "int32", int64s: "int64", texts: "string", bools: "bool", double: "double"}[k]; ok {
 		return s
 	}
 	return fmt.Sprintf("type %d", int(k))
@@ -29,7 +29,7 @@ func (k kind) String() string {
 // A tensor stores its elements in the slice that matches its kind; integers and booleans are in i. A tensor is
 // immutable once an op has returned it, so several tensors may share a slice.
 type tensor struct {
-	kind  kind
+	kind  elementType
 	shape []int
 	f     []float32
 	d     []float64
@@ -37,9 +37,11 @@ type tensor struct {
 	s     []string
 }
 
-func floats(shape []int, f []float32) *tensor { return &tensor{kind: float, shape: shape, f: f} }
+func floatTensor(shape []int, f []float32) *tensor { return &tensor{kind: float, shape: shape, f: f} }
 
-func wholes(k kind, shape []int, i []int64) *tensor { return &tensor{kind: k, shape: shape, i: i} }
+func intTensor(k elementType, shape []int, i []int64) *tensor {
+	return &tensor{kind: k, shape: shape, i: i}
+}
 
 func (t *tensor) len() int {
 	switch t.kind {
@@ -53,7 +55,7 @@ func (t *tensor) len() int {
 	return len(t.i)
 }
 
-func size(shape []int) int {
+func elementCount(shape []int) int {
 	n := 1
 	for _, d := range shape {
 		n *= d
@@ -61,13 +63,13 @@ func size(shape []int) int {
 	return n
 }
 
-// last returns the length of the tensor's last dimension (width), and the product of its other dimensions (rows).
-func (t *tensor) last() (width, rows int) {
+// widthAndRows returns the length of the tensor's last dimension (width), and the product of its other dimensions (rows).
+func (t *tensor) widthAndRows() (width, rows int) {
 	if len(t.shape) == 0 {
 		return 1, 1
 	}
 	width = t.shape[len(t.shape)-1]
-	return width, size(t.shape[:len(t.shape)-1])
+	return width, elementCount(t.shape[:len(t.shape)-1])
 }
 
 func (t *tensor) reshaped(shape []int) *tensor {
@@ -78,7 +80,7 @@ func (t *tensor) reshaped(shape []int) *tensor {
 
 // as converts t to another element type. Text that is not a number becomes NaN, and NaN becomes math.MinInt64 as an
 // integer.
-func (t *tensor) as(k kind) (*tensor, error) {
+func (t *tensor) as(k elementType) (*tensor, error) {
 	if t.kind == k {
 		return t, nil
 	}
@@ -97,7 +99,7 @@ func (t *tensor) as(k kind) (*tensor, error) {
 		}
 		return out, nil
 	}
-	at := t.number()
+	at := t.floatReader()
 	switch k {
 	case float:
 		out.f = make([]float32, t.len())
@@ -115,10 +117,10 @@ func (t *tensor) as(k kind) (*tensor, error) {
 			if t.i != nil {
 				out.i[i] = t.i[i]
 			} else {
-				out.i[i] = wholeOf(at(i))
+				out.i[i] = truncateToInt(at(i))
 			}
 			if k == bools {
-				out.i[i] = bit(at(i) != 0)
+				out.i[i] = boolToInt(at(i) != 0)
 			}
 		}
 	default:
@@ -127,8 +129,8 @@ func (t *tensor) as(k kind) (*tensor, error) {
 	return out, nil
 }
 
-// number returns a function that reads element i as a float64.
-func (t *tensor) number() func(i int) float64 {
+// floatReader returns a function that reads element i as a float64.
+func (t *tensor) floatReader() func(i int) float64 {
 	switch t.kind {
 	case float:
 		return func(i int) float64 { return float64(t.f[i]) }
@@ -146,15 +148,15 @@ func (t *tensor) number() func(i int) float64 {
 	return func(i int) float64 { return float64(t.i[i]) }
 }
 
-// wholeOf truncates v to an integer. NaN and values out of range become math.MinInt64 on every processor.
-func wholeOf(v float64) int64 {
+// truncateToInt truncates v to an integer. NaN and values out of range become math.MinInt64 on every processor.
+func truncateToInt(v float64) int64 {
 	if !(v > math.MinInt64 && v < math.MaxInt64) {
 		return math.MinInt64
 	}
 	return int64(v)
 }
 
-func bit(b bool) int64 {
+func boolToInt(b bool) int64 {
 	if b {
 		return 1
 	}
@@ -175,18 +177,18 @@ func (t *tensor) setMissing(i int) {
 	}
 }
 
-// pick returns a tensor of the elements at the given indexes. The index -1 gives a missing value.
-func (t *tensor) pick(shape []int, at []int) *tensor {
+// gather returns a tensor of the elements at the given indexes. The index -1 gives a missing value.
+func (t *tensor) gather(shape []int, at []int) *tensor {
 	out := &tensor{kind: t.kind, shape: shape}
 	switch t.kind {
 	case float:
-		out.f = take(t.f, at)
+		out.f = gatherElements(t.f, at)
 	case double:
-		out.d = take(t.d, at)
+		out.d = gatherElements(t.d, at)
 	case texts:
-		out.s = take(t.s, at)
+		out.s = gatherElements(t.s, at)
 	default:
-		out.i = take(t.i, at)
+		out.i = gatherElements(t.i, at)
 	}
 	for i, k := range at {
 		if k < 0 {
@@ -196,7 +198,7 @@ func (t *tensor) pick(shape []int, at []int) *tensor {
 	return out
 }
 
-func take[T any](from []T, at []int) []T {
+func gatherElements[T any](from []T, at []int) []T {
 	out := make([]T, len(at))
 	for i, k := range at {
 		if k >= 0 {

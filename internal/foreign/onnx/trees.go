@@ -8,12 +8,12 @@ import (
 	"github.com/tidemill/tidemill/internal/foreign/forest"
 )
 
-var tests = map[string]forest.Test{
+var tests = map[string]forest.SplitTest{
 	"LEAF": forest.Leaf, "BRANCH_LEQ": forest.AtMost, "BRANCH_LT": forest.Less, "BRANCH_GTE": forest.AtLeast, "BRANCH_GT": forest.More, "BRANCH_EQ": forest.Equal, "BRANCH_NEQ": forest.Unequal,
 }
 
-// numbers returns a float list attribute, or its double-precision replacement NAME_as_tensor from newer opsets.
-func (n *node) numbers(name string) []float64 {
+// floatListAttr returns a float list attribute, or its double-precision replacement NAME_as_tensor from newer opsets.
+func (n *node) floatListAttr(name string) []float64 {
 	if t := n.attrs[name+"_as_tensor"].t; t != nil {
 		if d, err := t.as(double); err == nil {
 			return d.d
@@ -49,11 +49,11 @@ func makeTrees(n *node, _ int64) (op, error) {
 	if outputs < 1 || outputs > forest.MaxOutputs {
 		return nil, fmt.Errorf("it has %d outputs, but must have 1 to %d", outputs, forest.MaxOutputs)
 	}
-	only, err := e.leaves(n, prefix, t, place)
+	only, err := e.fillLeafWeights(n, prefix, t, place)
 	if err != nil {
 		return nil, err
 	}
-	t.Base = n.numbers("base_values")
+	t.Base = n.floatListAttr("base_values")
 	if e.binary = e.labels != nil && outputs == 2 && only; e.binary {
 		outputs = 1
 		if len(t.Base) == 2 {
@@ -79,7 +79,7 @@ func makeTrees(n *node, _ int64) (op, error) {
 	default:
 		return nil, fmt.Errorf("aggregate_function %.40q", how)
 	}
-	e.post, err = transformOf(n)
+	e.post, err = postTransform(n)
 	return e.run, err
 }
 
@@ -88,7 +88,7 @@ type nodeKey struct{ tree, node int64 }
 // treeNodes fills t.Nodes and t.Roots, and returns the index of each node by its tree id and node id.
 func treeNodes(n *node, t *forest.Trees) (map[nodeKey]int32, error) {
 	list := func(name string) []int64 { return n.attrs["nodes_"+name].ints }
-	trees, ids, columns, kinds, splits := list("treeids"), list("nodeids"), list("featureids"), n.attrs["nodes_modes"].strings, n.numbers("nodes_values")
+	trees, ids, columns, kinds, splits := list("treeids"), list("nodeids"), list("featureids"), n.attrs["nodes_modes"].strings, n.floatListAttr("nodes_values")
 	yes, no, missing := list("truenodeids"), list("falsenodeids"), list("missing_value_tracks_true")
 	count := len(ids)
 	if count == 0 || len(trees) != count || len(columns) != count || len(kinds) != count || len(splits) != count || len(yes) != count || len(no) != count || len(missing) != 0 && len(missing) != count {
@@ -129,9 +129,9 @@ func treeNodes(n *node, t *forest.Trees) (map[nodeKey]int32, error) {
 	return place, nil
 }
 
-// leaves fills t.Weights. Its boolean result reports whether all weights belong to the same output.
-func (e *ensemble) leaves(n *node, prefix string, t *forest.Trees, place map[nodeKey]int32) (only bool, err error) {
-	trees, nodes, outputs, values := n.attrs[prefix+"_treeids"].ints, n.attrs[prefix+"_nodeids"].ints, n.attrs[prefix+"_ids"].ints, n.numbers(prefix+"_weights")
+// fillLeafWeights fills t.Weights. Its boolean result reports whether all weights belong to the same output.
+func (e *ensemble) fillLeafWeights(n *node, prefix string, t *forest.Trees, place map[nodeKey]int32) (only bool, err error) {
+	trees, nodes, outputs, values := n.attrs[prefix+"_treeids"].ints, n.attrs[prefix+"_nodeids"].ints, n.attrs[prefix+"_ids"].ints, n.floatListAttr(prefix+"_weights")
 	if len(nodes) != len(trees) || len(outputs) != len(trees) || len(values) != len(trees) {
 		return false, errors.New("the lists of its leaves have different lengths")
 	}
@@ -158,17 +158,17 @@ func (e *ensemble) leaves(n *node, prefix string, t *forest.Trees, place map[nod
 	return only, nil
 }
 
-func (e *ensemble) run(m *machine, in []*tensor) ([]*tensor, error) {
+func (e *ensemble) run(m *runContext, in []*tensor) ([]*tensor, error) {
 	x, err := in[0].as(double)
 	if err != nil {
 		return nil, err
 	}
-	width, rows := x.last()
+	width, rows := x.widthAndRows()
 	if len(x.shape) != 2 || width < e.forest.Width() {
 		return nil, fmt.Errorf("the input has shape %v, but its trees read %d columns", x.shape, e.forest.Width())
 	}
 	outputs := e.forest.Outputs()
-	m.spend(x.len() + 2*rows*outputs)
+	m.chargeBudget(x.len() + 2*rows*outputs)
 	sums := make([]float64, rows*outputs)
 	e.forest.Sum(sums, x.d, rows, width)
 	if e.average != 1 {
@@ -198,7 +198,7 @@ func bothClasses(s []float64, probability bool) []float64 {
 
 // modelOutputs applies the post-transform and builds the op's outputs: labels and scores for a classifier, or only
 // scores for a regressor.
-func modelOutputs(m *machine, s []float64, rows, outputs int, post func([]float64), labels *tensor) []*tensor {
+func modelOutputs(m *runContext, s []float64, rows, outputs int, post func([]float64), labels *tensor) []*tensor {
 	if post != nil {
 		for i := 0; i < len(s); i += outputs {
 			post(s[i : i+outputs])
@@ -208,7 +208,7 @@ func modelOutputs(m *machine, s []float64, rows, outputs int, post func([]float6
 	for i, v := range s {
 		scores[i] = float32(v)
 	}
-	out := floats([]int{rows, outputs}, scores)
+	out := floatTensor([]int{rows, outputs}, scores)
 	if labels == nil {
 		return []*tensor{out}
 	}
@@ -220,7 +220,7 @@ func modelOutputs(m *machine, s []float64, rows, outputs int, post func([]float6
 			}
 		}
 	}
-	return []*tensor{labels.pick([]int{rows}, at), out}
+	return []*tensor{labels.gather([]int{rows}, at), out}
 }
 
 // labelsOf returns a classifier's class labels. They come from the attribute classlabels_strings or, if that is empty,
@@ -230,12 +230,12 @@ func labelsOf(n *node, numbers string) *tensor {
 		return &tensor{kind: texts, shape: []int{len(s)}, s: s}
 	}
 	i := n.attrs[numbers].ints
-	return wholes(int64s, []int{len(i)}, i)
+	return intTensor(int64s, []int{len(i)}, i)
 }
 
-// transformOf returns the node's post_transform, which converts a row's scores to probabilities. It returns nil if
+// postTransform returns the node's post_transform, which converts a row's scores to probabilities. It returns nil if
 // there is none.
-func transformOf(n *node) (func([]float64), error) {
+func postTransform(n *node) (func([]float64), error) {
 	switch how := n.attrs["post_transform"].s; how {
 	case "", "NONE":
 		return nil, nil

@@ -16,7 +16,7 @@ const readyTimeout = 2 * time.Minute
 
 // Start runs a node in this process, and waits until it is ready. Unless cfg has a logger, the node's warnings go to
 // the test's output. The test may stop the node early. It fails if the node ends with an error.
-func Start(t testing.TB, cfg node.Config) *launch.Local {
+func Start(t testing.TB, cfg node.Config) *launch.LocalNode {
 	t.Helper()
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
@@ -30,13 +30,13 @@ func Start(t testing.TB, cfg node.Config) *launch.Local {
 			t.Errorf("the node ended with: %v", err)
 		}
 	})
-	Ready(t, n)
+	WaitReady(t, n)
 	return n
 }
 
 // StartChild starts a node's process, and does not wait until it is ready. The process is killed when the test ends. If
 // the test has failed, the end of the node's log is logged.
-func StartChild(t testing.TB, c launch.Command) *launch.Child {
+func StartChild(t testing.TB, c launch.Command) *launch.ChildNode {
 	t.Helper()
 	n, err := launch.StartChild(c)
 	if err != nil {
@@ -51,8 +51,8 @@ func StartChild(t testing.TB, c launch.Command) *launch.Child {
 	return n
 }
 
-// Ready waits until a node of either kind is ready. It fails the test if the node does not start.
-func Ready(t testing.TB, n interface{ Ready(context.Context) error }) {
+// WaitReady waits until a node of either kind is ready. It fails the test if the node does not start.
+func WaitReady(t testing.TB, n interface{ Ready(context.Context) error }) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), readyTimeout)
 	defer cancel()

@@ -36,26 +36,26 @@ func Run(t *testing.T, open Open, in func(*testing.T, func(*testing.T))) {
 		run  func(*testing.T, Open)
 	}{
 		{"CompareAndSet", compareAndSet},
-		{"Refusals", refusals},
+		{"Refusals", testRefusals},
 		{"OneWinner", oneWinner},
 		{"OneUpdater", oneUpdater},
 		{"WatchOrder", watchOrder},
 		{"WatchEnds", watchEnds},
-		{"Expiry", expiry},
+		{"Expiry", testExpiry},
 		{"UpdateKeepsAlive", updateKeepsAlive},
-		{"Lasting", lasting},
-		{"Fencing", fencing},
-		{"Incarnation", incarnation},
+		{"Lasting", testLongerTTL},
+		{"Fencing", testFencing},
+		{"Incarnation", testIncarnation},
 	} {
 		t.Run(c.name, func(t *testing.T) { in(t, func(t *testing.T) { c.run(t, open) }) })
 	}
 	// The model test runs outside the wrapper. It needs no clock, and rapid reads the test's deadline, which a synctest
 	// bubble forbids.
-	t.Run("Model", func(t *testing.T) { model(t, open) })
+	t.Run("Model", func(t *testing.T) { testAgainstMap(t, open) })
 }
 
 func compareAndSet(t *testing.T, open Open) {
-	ctx, s := background(t), open(t, lease.Options{})
+	ctx, s := testContext(t), open(t, lease.Options{})
 	r1, err := s.Create(ctx, "jobs/a", []byte("1"))
 	must(t, err)
 	_, err = s.Create(ctx, "jobs/a", []byte("x"))
@@ -102,8 +102,8 @@ func compareAndSet(t *testing.T, open Open) {
 	}
 }
 
-func refusals(t *testing.T, open Open) {
-	ctx, s := background(t), open(t, lease.Options{})
+func testRefusals(t *testing.T, open Open) {
+	ctx, s := testContext(t), open(t, lease.Options{})
 	for _, key := range []string{"", "_x", ".a", "a.", "a..b", "a b", "a*", ">", "ü", string(make([]byte, 257))} {
 		_, err := s.Create(ctx, key, nil)
 		wantKind(t, err, tidemill.ErrInvalid)
@@ -125,9 +125,9 @@ func refusals(t *testing.T, open Open) {
 	wantKind(t, err, tidemill.ErrConflict)
 }
 
-// race runs f in n goroutines at once, and returns the indexes of those that returned nil. The others must return an
+// runConcurrently runs f in n goroutines at once, and returns the indexes of those that returned nil. The others must return an
 // error of the given kind.
-func race(t *testing.T, n int, kind error, f func(i int) error) (winners []int) {
+func runConcurrently(t *testing.T, n int, kind error, f func(i int) error) (winners []int) {
 	t.Helper()
 	errs := make([]error, n)
 	var start, done sync.WaitGroup
@@ -151,10 +151,10 @@ func race(t *testing.T, n int, kind error, f func(i int) error) (winners []int) 
 }
 
 func oneWinner(t *testing.T, open Open) {
-	ctx, s := background(t), open(t, lease.Options{})
+	ctx, s := testContext(t), open(t, lease.Options{})
 	for round := range 20 {
 		key := fmt.Sprint("lease.", round)
-		won := race(t, 16, tidemill.ErrExists, func(i int) error {
+		won := runConcurrently(t, 16, tidemill.ErrExists, func(i int) error {
 			_, err := s.Create(ctx, key, []byte{byte(i)})
 			return err
 		})
@@ -170,12 +170,12 @@ func oneWinner(t *testing.T, open Open) {
 }
 
 func oneUpdater(t *testing.T, open Open) {
-	ctx, s := background(t), open(t, lease.Options{})
+	ctx, s := testContext(t), open(t, lease.Options{})
 	rev, err := s.Create(ctx, "counter", nil)
 	must(t, err)
 	for range 20 {
 		revs := make([]uint64, 16)
-		won := race(t, 16, tidemill.ErrConflict, func(i int) (err error) {
+		won := runConcurrently(t, 16, tidemill.ErrConflict, func(i int) (err error) {
 			revs[i], err = s.Update(ctx, "counter", []byte{byte(i)}, rev)
 			return err
 		})
@@ -187,7 +187,7 @@ func oneUpdater(t *testing.T, open Open) {
 }
 
 func watchOrder(t *testing.T, open Open) {
-	ctx, s := background(t), open(t, lease.Options{})
+	ctx, s := testContext(t), open(t, lease.Options{})
 	a, err := s.Create(ctx, "w/a", []byte("1"))
 	must(t, err)
 	_, err = s.Create(ctx, "other", []byte("1"))
@@ -221,7 +221,7 @@ func watchOrder(t *testing.T, open Open) {
 
 func watchEnds(t *testing.T, open Open) {
 	s := open(t, lease.Options{})
-	ctx, cancel := context.WithCancel(background(t))
+	ctx, cancel := context.WithCancel(testContext(t))
 	_, err := s.Create(ctx, "k", nil)
 	must(t, err)
 	w, err := s.Watch(ctx, "")
@@ -231,14 +231,14 @@ func watchEnds(t *testing.T, open Open) {
 	if _, err := s.Watch(ctx, ""); err == nil {
 		t.Error("a watch began with an ended context")
 	}
-	w, err = s.Watch(background(t), "")
+	w, err = s.Watch(testContext(t), "")
 	must(t, err)
 	must(t, s.Close())
 	drain(t, w)
 }
 
-func expiry(t *testing.T, open Open) {
-	ctx, s := background(t), open(t, lease.Options{TTL: TTL})
+func testExpiry(t *testing.T, open Open) {
+	ctx, s := testContext(t), open(t, lease.Options{TTL: TTL})
 	if s.TTL() != TTL {
 		t.Fatalf("TTL is %v", s.TTL())
 	}
@@ -269,7 +269,7 @@ func expiry(t *testing.T, open Open) {
 // updateKeepsAlive checks that an entry that is updated regularly outlives its TTL, and still expires when the updates
 // stop. The expiry of a second entry, which is never updated, shows that the TTL has passed.
 func updateKeepsAlive(t *testing.T, open Open) {
-	ctx, s := background(t), open(t, lease.Options{TTL: 2 * TTL})
+	ctx, s := testContext(t), open(t, lease.Options{TTL: 2 * TTL})
 	w, err := s.Watch(ctx, "")
 	must(t, err)
 	rev, err := s.Create(ctx, "kept", nil)
@@ -295,10 +295,10 @@ func updateKeepsAlive(t *testing.T, open Open) {
 	wantKind(t, err, tidemill.ErrConflict)
 }
 
-// lasting checks that entries written with a longer TTL outlive the store's other entries, and can be read and watched
+// testLongerTTL checks that entries written with a longer TTL outlive the store's other entries, and can be read and watched
 // like them.
-func lasting(t *testing.T, open Open) {
-	ctx, s := background(t), open(t, lease.Options{TTL: TTL})
+func testLongerTTL(t *testing.T, open Open) {
+	ctx, s := testContext(t), open(t, lease.Options{TTL: TTL})
 	w, err := s.Watch(ctx, "")
 	must(t, err)
 	long := s.Lasting(3 * TTL)
@@ -325,9 +325,9 @@ func lasting(t *testing.T, open Open) {
 	}
 }
 
-// fencing checks that a holder that lost its entry can neither renew nor delete its successor's entry.
-func fencing(t *testing.T, open Open) {
-	ctx, s := background(t), open(t, lease.Options{})
+// testFencing checks that a holder that lost its entry can neither renew nor delete its successor's entry.
+func testFencing(t *testing.T, open Open) {
+	ctx, s := testContext(t), open(t, lease.Options{})
 	old, err := s.Create(ctx, "owner", []byte("old"))
 	must(t, err)
 	must(t, s.Delete(ctx, "owner", old))
@@ -343,8 +343,8 @@ func fencing(t *testing.T, open Open) {
 	}
 }
 
-func incarnation(t *testing.T, open Open) {
-	ctx, a, b := background(t), open(t, lease.Options{}), open(t, lease.Options{})
+func testIncarnation(t *testing.T, open Open) {
+	ctx, a, b := testContext(t), open(t, lease.Options{}), open(t, lease.Options{})
 	first, err := a.Incarnation(ctx)
 	must(t, err)
 	again, err := a.Incarnation(ctx)
@@ -361,10 +361,10 @@ func incarnation(t *testing.T, open Open) {
 	}
 }
 
-// model applies random operations to the store and to a map. It compares their results, and the state that a watcher
+// testAgainstMap applies random operations to the store and to a map. It compares their results, and the state that a watcher
 // ends up with.
-func model(t *testing.T, open Open) {
-	ctx, s := background(t), open(t, lease.Options{})
+func testAgainstMap(t *testing.T, open Open) {
+	ctx, s := testContext(t), open(t, lease.Options{})
 	round := 0
 	rapid.Check(t, func(t *rapid.T) {
 		round++
@@ -515,4 +515,4 @@ func wantKind(t fataler, err, kind error) {
 	}
 }
 
-func background(t *testing.T) context.Context { return t.Context() }
+func testContext(t *testing.T) context.Context { return t.Context() }

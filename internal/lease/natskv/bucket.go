@@ -12,9 +12,9 @@ import (
 	"github.com/tidemill/tidemill/internal/broker/bucket"
 )
 
-// ensure creates the bucket's stream if it does not exist. It returns an error if an existing stream has different
+// ensureBucket creates the bucket's stream if it does not exist. It returns an error if an existing stream has different
 // settings.
-func (s *Store) ensure(ctx context.Context) error {
+func (s *Store) ensureBucket(ctx context.Context) error {
 	for warned := false; ; {
 		actx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		err := s.ensureOnce(actx)
@@ -23,23 +23,23 @@ func (s *Store) ensure(ctx context.Context) error {
 		// In a cluster, a stream that another node is creating already has its name taken, but is not yet found by a
 		// lookup.
 		creating := errors.Is(err, jetstream.ErrStreamNotFound)
-		if err == nil || errors.Is(err, tidemill.ErrInvalid) || errors.As(err, &api) && api.Code < 500 && !creating && !bucket.Away(err) {
+		if err == nil || errors.Is(err, tidemill.ErrInvalid) || errors.As(err, &api) && api.Code < 500 && !creating && !bucket.IsServerOffline(err) {
 			return err
 		}
-		if bucket.Away(err) && !warned {
+		if bucket.IsServerOffline(err) && !warned {
 			s.opts.Logger.Warn("waiting for a NATS server that is offline, to create a bucket on it", "bucket", s.bucket, "err", err)
 			warned = true
 		}
-		if err := s.pause(ctx, err); err != nil {
+		if err := s.waitBeforeRetry(ctx, err); err != nil {
 			return err
 		}
 	}
 }
 
 func (s *Store) ensureOnce(ctx context.Context) error {
-	stream, err := s.js.Stream(ctx, s.stream())
+	stream, err := s.js.Stream(ctx, s.streamName())
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		err = bucket.Make(ctx, s.nc, s.opts.Replicas, s.opts.Memory, s.opts.Logger, func(replicas int, maxBytes int64) error {
+		err = bucket.CreateWithFallback(ctx, s.nc, s.opts.Replicas, s.opts.Memory, s.opts.Logger, func(replicas int, maxBytes int64) error {
 			cfg := s.config()
 			cfg.Replicas = replicas
 			if maxBytes > 0 {
@@ -51,7 +51,7 @@ func (s *Store) ensureOnce(ctx context.Context) error {
 		if !errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 			return err
 		}
-		stream, err = s.js.Stream(ctx, s.stream())
+		stream, err = s.js.Stream(ctx, s.streamName())
 	}
 	if err != nil {
 		return err
@@ -59,7 +59,7 @@ func (s *Store) ensureOnce(ctx context.Context) error {
 	if err := s.checkConfig(stream.CachedInfo().Config); err != nil {
 		return err
 	}
-	return bucket.Raise(ctx, s.js, stream, s.opts.Replicas)
+	return bucket.RaiseReplicas(ctx, s.js, stream, s.opts.Replicas)
 }
 
 // checkConfig verifies that an existing stream has the settings on which the store's guarantees depend.
@@ -84,7 +84,7 @@ func (s *Store) checkConfig(cfg jetstream.StreamConfig) error {
 	return tidemill.Invalid("the bucket %s exists and %s", "give all nodes the same settings, or use another cluster name", s.bucket, other)
 }
 
-func (s *Store) stream() string { return "KV_" + s.bucket }
+func (s *Store) streamName() string { return "KV_" + s.bucket }
 
 // config returns the stream configuration of a standard key-value bucket, so that any NATS tool can read it. It differs
 // in having a clock-based first sequence number and allowing reads only from the leader.
@@ -94,7 +94,7 @@ func (s *Store) config() jetstream.StreamConfig {
 		storage = jetstream.MemoryStorage
 	}
 	return jetstream.StreamConfig{
-		Name:                   s.stream(),
+		Name:                   s.streamName(),
 		Description:            "Tidemill leases and records",
 		Subjects:               []string{"$KV." + s.bucket + ".>"},
 		MaxMsgsPerSubject:      1,
@@ -117,7 +117,7 @@ func (s *Store) config() jetstream.StreamConfig {
 
 // readLast reads the last message of a subject from the stream's leader.
 func (s *Store) readLast(ctx context.Context, subject string) (*jetstream.RawStreamMsg, error) {
-	stream, err := s.js.Stream(ctx, s.stream())
+	stream, err := s.js.Stream(ctx, s.streamName())
 	if err != nil {
 		return nil, err
 	}

@@ -79,7 +79,7 @@ func Open(ctx context.Context, nc *nats.Conn, bucket string, opts Options) (*Sto
 		return nil, fmt.Errorf("bucket %s: %w: %w", bucket, tidemill.ErrUnavailable, err)
 	}
 	s := &Store{nc: nc, js: js, bucket: bucket, opts: opts, watches: map[*watch]context.CancelFunc{}}
-	if err := s.ensure(ctx); err != nil {
+	if err := s.ensureBucket(ctx); err != nil {
 		return nil, s.wrap("open", "", err)
 	}
 	if _, err := s.Incarnation(ctx); err != nil {
@@ -97,7 +97,7 @@ func (s *Store) create(ctx context.Context, key string, value []byte, ttl time.D
 	if err := lease.Check(key, value); err != nil {
 		return 0, err
 	}
-	ctx, cancel := bounded(ctx)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	rev, err := s.write(ctx, s.messageWithTTL(key, value, 0, ttl))
 	if errors.Is(err, tidemill.ErrConflict) {
@@ -130,7 +130,7 @@ func (s *Store) update(ctx context.Context, key string, value []byte, rev uint64
 	if rev == 0 {
 		return 0, fmt.Errorf("update %s at revision 0: %w", key, tidemill.ErrConflict)
 	}
-	ctx, cancel := bounded(ctx)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	next, err := s.write(ctx, s.messageWithTTL(key, value, rev, ttl))
 	return next, s.wrap("update", key, err)
@@ -144,9 +144,9 @@ func (s *Store) Delete(ctx context.Context, key string, rev uint64) error {
 	if rev == 0 {
 		return fmt.Errorf("delete %s at revision 0: %w", key, tidemill.ErrConflict)
 	}
-	ctx, cancel := bounded(ctx)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
-	m := s.message(key, nil, rev)
+	m := s.conditionalWriteMsg(key, nil, rev)
 	m.Header.Set("KV-Operation", "PURGE")
 	m.Header.Set(jetstream.MsgRollup, jetstream.MsgRollupSubject)
 	m.Header.Set(jetstream.MsgTTLHeader, markerTTL.String())
@@ -159,7 +159,7 @@ func (s *Store) Get(ctx context.Context, key string) (lease.Entry, error) {
 	if err := lease.Check(key, nil); err != nil {
 		return lease.Entry{}, err
 	}
-	ctx, cancel := bounded(ctx)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	m, err := s.last(ctx, key)
 	if err == nil && isDeleteMarker(m.Header) {
@@ -176,16 +176,16 @@ func (s *Store) Get(ctx context.Context, key string) (lease.Entry, error) {
 // and reads any missing entry separately. A replay can also deliver both the old and the new message; the later one
 // wins.
 func (s *Store) List(ctx context.Context, prefix string) ([]lease.Entry, error) {
-	ctx, cancel := bounded(ctx)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
-	r, err := s.replay(ctx, prefix)
+	r, err := s.subscribe(ctx, prefix)
 	// A cluster does not respond if it places the subscription on a server that has just died. The next attempt may get
 	// another server.
 	for end := time.Now().Add(defaultTimeout); errors.Is(err, context.Canceled) && ctx.Err() == nil; {
 		if time.Now().After(end) {
 			return nil, s.wrap("list", prefix, context.DeadlineExceeded)
 		}
-		r, err = s.replay(ctx, prefix)
+		r, err = s.subscribe(ctx, prefix)
 	}
 	if err != nil {
 		return nil, s.wrap("list", prefix, err)
@@ -202,7 +202,7 @@ func (s *Store) List(ctx context.Context, prefix string) ([]lease.Entry, error) 
 		}
 		found[e.Key] = *e
 	}
-	names, err := s.names(ctx, prefix)
+	names, err := s.listKeys(ctx, prefix)
 	if err != nil {
 		return nil, s.wrap("list", prefix, err)
 	}
@@ -228,13 +228,13 @@ func (s *Store) List(ctx context.Context, prefix string) ([]lease.Entry, error) 
 	return out, nil
 }
 
-// names returns the keys that begin with prefix, including deleted keys that still have a marker.
-func (s *Store) names(ctx context.Context, prefix string) ([]string, error) {
-	st, err := s.js.Stream(ctx, s.stream())
+// listKeys returns the keys that begin with prefix, including deleted keys that still have a marker.
+func (s *Store) listKeys(ctx context.Context, prefix string) ([]string, error) {
+	st, err := s.js.Stream(ctx, s.streamName())
 	if err != nil {
 		return nil, err
 	}
-	info, err := st.Info(ctx, jetstream.WithSubjectFilter(s.subject(filterOf(prefix))))
+	info, err := st.Info(ctx, jetstream.WithSubjectFilter(s.subject(keyFilter(prefix))))
 	if err != nil {
 		return nil, err
 	}
@@ -249,7 +249,7 @@ func (s *Store) names(ctx context.Context, prefix string) ([]string, error) {
 
 // Incarnation implements lease.Store.
 func (s *Store) Incarnation(ctx context.Context) (string, error) {
-	ctx, cancel := bounded(ctx)
+	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	for {
 		m, err := s.last(ctx, incarnationKey)
@@ -260,7 +260,7 @@ func (s *Store) Incarnation(ctx context.Context) (string, error) {
 			return "", s.wrap("read", incarnationKey, err)
 		}
 		// The bucket is new or was emptied. The first client to write the key chooses the incarnation.
-		m2 := s.message(incarnationKey, []byte(rand.Text()), 0)
+		m2 := s.conditionalWriteMsg(incarnationKey, []byte(rand.Text()), 0)
 		m2.Header.Del(jetstream.MsgTTLHeader)
 		if _, err := s.write(ctx, m2); err != nil && !errors.Is(err, tidemill.ErrConflict) {
 			return "", s.wrap("create", incarnationKey, err)
@@ -302,8 +302,8 @@ func (s *Store) Close() error {
 	return nil
 }
 
-// bounded adds defaultTimeout to a context that has no deadline.
-func bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+// withDefaultTimeout adds defaultTimeout to a context that has no deadline.
+func withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}
@@ -312,8 +312,8 @@ func bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 
 func (s *Store) subject(key string) string { return "$KV." + s.bucket + "." + key }
 
-// message returns a message that writes key, on the condition that the subject's last sequence number is rev.
-func (s *Store) message(key string, value []byte, rev uint64) *nats.Msg {
+// conditionalWriteMsg returns a message that writes key, on the condition that the subject's last sequence number is rev.
+func (s *Store) conditionalWriteMsg(key string, value []byte, rev uint64) *nats.Msg {
 	return s.messageWithTTL(key, value, rev, s.opts.TTL)
 }
 
@@ -335,7 +335,7 @@ func (s *Store) write(ctx context.Context, m *nats.Msg) (uint64, error) {
 	for {
 		// A publish while disconnected would be sent long after its caller gave up.
 		if !s.nc.IsConnected() {
-			if err := s.pause(ctx, errors.New("not connected to the stream")); err != nil {
+			if err := s.waitBeforeRetry(ctx, errors.New("not connected to the stream")); err != nil {
 				return 0, err
 			}
 			continue
@@ -347,7 +347,7 @@ func (s *Store) write(ctx context.Context, m *nats.Msg) (uint64, error) {
 		switch {
 		case err == nil:
 			return ack.Sequence, nil
-		case errors.As(err, &api) && conflict(api):
+		case errors.As(err, &api) && isRevisionConflict(api):
 			if unclear {
 				return s.resolveConflict(ctx, m)
 			}
@@ -357,7 +357,7 @@ func (s *Store) write(ctx context.Context, m *nats.Msg) (uint64, error) {
 		case errors.Is(err, jetstream.ErrNoStreamResponse) && !made:
 			// Either the stream does not exist or JetStream is not running. ensure creates the stream or reports the
 			// problem.
-			if err := s.ensure(ctx); err != nil {
+			if err := s.ensureBucket(ctx); err != nil {
 				return 0, err
 			}
 			made = true
@@ -367,7 +367,7 @@ func (s *Store) write(ctx context.Context, m *nats.Msg) (uint64, error) {
 		case !errors.Is(err, jetstream.ErrNoStreamResponse):
 			unclear = true
 		}
-		if err := s.pause(ctx, err); err != nil {
+		if err := s.waitBeforeRetry(ctx, err); err != nil {
 			return 0, err
 		}
 	}
@@ -384,9 +384,9 @@ func (s *Store) resolveConflict(ctx context.Context, m *nats.Msg) (uint64, error
 	return 0, tidemill.ErrConflict
 }
 
-// pause waits briefly before a retry. It returns an error if the connection is closed or ctx has ended; the latter
+// waitBeforeRetry waits briefly before a retry. It returns an error if the connection is closed or ctx has ended; the latter
 // includes cause.
-func (s *Store) pause(ctx context.Context, cause error) error {
+func (s *Store) waitBeforeRetry(ctx context.Context, cause error) error {
 	if s.nc.IsClosed() {
 		return nats.ErrConnectionClosed
 	}
@@ -405,7 +405,7 @@ func clone(m *nats.Msg) *nats.Msg {
 	return c
 }
 
-func conflict(err *jetstream.APIError) bool {
+func isRevisionConflict(err *jetstream.APIError) bool {
 	return err.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequence ||
 		err.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequenceConstant
 }
@@ -426,14 +426,14 @@ func (s *Store) lastSubject(ctx context.Context, subject string) (*jetstream.Raw
 		case errors.Is(err, jetstream.ErrMsgNotFound):
 			return nil, tidemill.ErrNotFound
 		case errors.Is(err, jetstream.ErrStreamNotFound):
-			if err := s.ensure(ctx); err != nil {
+			if err := s.ensureBucket(ctx); err != nil {
 				return nil, err
 			}
 			continue
 		case errors.Is(err, nats.ErrConnectionClosed), errors.Is(err, tidemill.ErrInvalid):
 			return nil, err
 		}
-		if err := s.pause(ctx, err); err != nil {
+		if err := s.waitBeforeRetry(ctx, err); err != nil {
 			return nil, err
 		}
 	}

@@ -21,7 +21,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	goleak.VerifyTestMain(m)
 }
 
@@ -74,7 +74,7 @@ func open(t testing.TB, nc *nats.Conn, bucket string, opts Options) *Store {
 }
 
 func TestConformance(t *testing.T) {
-	testrun.Slow(t, "leases have to run out on a real server")
+	testrun.SkipUnlessSlow(t, "leases have to run out on a real server")
 	for _, memory := range []bool{true, false} {
 		t.Run(fmt.Sprintf("memory=%v", memory), func(t *testing.T) {
 			t.Parallel()
@@ -259,7 +259,7 @@ func TestLostAnswer(t *testing.T) {
 	ctx := t.Context()
 	srv, _ := startServer(t, t.TempDir(), -1)
 	s := open(t, connect(t, srv), "records", Options{})
-	m := s.message("a", []byte("1"), 0)
+	m := s.conditionalWriteMsg("a", []byte("1"), 0)
 	if _, err := s.js.PublishMsg(ctx, clone(m)); err != nil {
 		t.Fatal(err)
 	}
@@ -276,7 +276,7 @@ func TestLostAnswer(t *testing.T) {
 	if err != nil || e.Revision != rev {
 		t.Fatalf("settled at %d, stored %+v, %v", rev, e, err)
 	}
-	if _, err := s.resolveConflict(ctx, s.message("a", []byte("2"), 0)); !errors.Is(err, tidemill.ErrConflict) {
+	if _, err := s.resolveConflict(ctx, s.conditionalWriteMsg("a", []byte("2"), 0)); !errors.Is(err, tidemill.ErrConflict) {
 		t.Fatalf("another's write settled as ours: %v", err)
 	}
 }

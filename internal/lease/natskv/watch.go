@@ -62,7 +62,7 @@ func (w *watch) run(ctx context.Context) {
 	defer nc.RemoveStatusListener(status)
 	retry := retryFirst
 	for ctx.Err() == nil && !nc.IsClosed() {
-		if w.follow(ctx, status) {
+		if w.subscribeAndDeliver(ctx, status) {
 			retry = retryFirst
 		}
 		t := time.NewTimer(retry)
@@ -76,15 +76,15 @@ func (w *watch) run(ctx context.Context) {
 	}
 }
 
-// follow subscribes to the bucket, and delivers its current entries and then their changes. It returns when it may have
+// subscribeAndDeliver subscribes to the bucket, and delivers its current entries and then their changes. It returns when it may have
 // missed changes: after a reconnection, if the bucket was recreated, or if the subscription ended. It reports whether
 // all the current entries were delivered.
-func (w *watch) follow(ctx context.Context, status <-chan nats.Status) bool {
+func (w *watch) subscribeAndDeliver(ctx context.Context, status <-chan nats.Status) bool {
 	incarnation, err := w.store.Incarnation(ctx)
 	if err != nil {
 		return false
 	}
-	r, err := w.store.replay(ctx, w.prefix)
+	r, err := w.store.subscribe(ctx, w.prefix)
 	if err != nil {
 		return false
 	}
@@ -169,16 +169,16 @@ func (w *watch) send(ctx context.Context, e lease.Entry) bool {
 	}
 }
 
-// replay is one subscription. It delivers the last message of each key with a given prefix, then nil, then new
+// subscription is one subscription. It delivers the last message of each key with a given prefix, then nil, then new
 // messages.
-type replay struct {
+type subscription struct {
 	prefix  string
 	watcher jetstream.KeyWatcher
 	updates <-chan jetstream.KeyValueEntry
 	cancel  context.CancelFunc
 }
 
-func (s *Store) replay(ctx context.Context, prefix string) (*replay, error) {
+func (s *Store) subscribe(ctx context.Context, prefix string) (*subscription, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	// The subscription uses ctx for its whole life, so a separate timer limits the setup time.
 	slow := time.AfterFunc(attemptTimeout, cancel)
@@ -188,17 +188,17 @@ func (s *Store) replay(ctx context.Context, prefix string) (*replay, error) {
 		cancel()
 		return nil, err
 	}
-	kw, err := kv.Watch(ctx, filterOf(prefix))
+	kw, err := kv.Watch(ctx, keyFilter(prefix))
 	if err != nil {
 		cancel()
 		return nil, err
 	}
-	return &replay{prefix: prefix, watcher: kw, updates: kw.Updates(), cancel: cancel}, nil
+	return &subscription{prefix: prefix, watcher: kw, updates: kw.Updates(), cancel: cancel}, nil
 }
 
-// filterOf returns the server-side key filter for a prefix. The server matches only whole dot-separated tokens, so
+// keyFilter returns the server-side key filter for a prefix. The server matches only whole dot-separated tokens, so
 // replay.entry checks the rest of the prefix.
-func filterOf(prefix string) string {
+func keyFilter(prefix string) string {
 	if i := strings.LastIndexByte(prefix, '.'); i > 0 {
 		return prefix[:i+1] + jetstream.AllKeys
 	}
@@ -207,7 +207,7 @@ func filterOf(prefix string) string {
 
 // close ends the subscription without waiting, because the server may be unreachable. The library's callback may be
 // blocked on delivering an entry, so close drains the channel until the library closes it.
-func (r *replay) close() {
+func (r *subscription) close() {
 	r.cancel()
 	go func() {
 		_ = r.watcher.Stop() // fails only if the connection is gone, which has already stopped the watcher
@@ -220,7 +220,7 @@ func (r *replay) close() {
 
 // next returns the next matching entry, or nil when the replay is complete. The second result is false if ctx or the
 // subscription ended.
-func (r *replay) next(ctx context.Context) (*lease.Entry, bool) {
+func (r *subscription) next(ctx context.Context) (*lease.Entry, bool) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -239,7 +239,7 @@ func (r *replay) next(ctx context.Context) (*lease.Entry, bool) {
 	}
 }
 
-func (r *replay) entry(e jetstream.KeyValueEntry) (lease.Entry, bool) {
+func (r *subscription) entry(e jetstream.KeyValueEntry) (lease.Entry, bool) {
 	key := e.Key()
 	if key == incarnationKey || !strings.HasPrefix(key, r.prefix) {
 		return lease.Entry{}, false

@@ -17,8 +17,8 @@ func TestDefaultsAreNotWorseThanAConstant(t *testing.T) {
 	t.Run("500 rows", func(t *testing.T) { compareWithConstant(t, 500, 1.1, true) })
 	t.Run("3000 rows", func(t *testing.T) { compareWithConstant(t, 3000, 1.05, false) })
 	t.Run("50000 rows", func(t *testing.T) {
-		testrun.Slow(t, "trains each model on 50,000 rows")
-		compareWithConstant(t, 50_000, 1.02, testrun.Long())
+		testrun.SkipUnlessSlow(t, "trains each model on 50,000 rows")
+		compareWithConstant(t, 50_000, 1.02, testrun.IsLong())
 	})
 }
 
@@ -27,7 +27,7 @@ func TestDefaultsAreNotWorseThanAConstant(t *testing.T) {
 // deep is true.
 func compareWithConstant(t *testing.T, n int64, bound float64, deep bool) {
 	const ahead = 2000
-	for _, s := range Sets(int(n+ahead), 1) {
+	for _, s := range GenerateDataSets(int(n+ahead), 1) {
 		number := strings.Contains(s.Label, tidemill.Regression)
 		linear := tidemill.Logistic
 		if number {
@@ -42,11 +42,11 @@ func compareWithConstant(t *testing.T, n int64, bound float64, deep bool) {
 		for _, kind := range kinds {
 			t.Run(s.Name+"/"+kind, func(t *testing.T) {
 				t.Parallel()
-				p := New(t, s.Job(kind), s.Rows.Schema())
-				p.Learn(s.Rows.NewSlice(0, n))
+				p := New(t, s.JobYAML(kind), s.Rows.Schema())
+				p.TrainOnce(s.Rows.NewSlice(0, n))
 				labels := p.Labels(s.Rows)
 				got := loss(p.Predict(s.Rows.NewSlice(n, n+ahead)), labels[n:], number)
-				constant := loss(predict.ConstantOf(&p.Model.Spec.Label, labels[:n]).Values(), labels[n:], number)
+				constant := loss(predict.NewConstantBaseline(&p.Model.Spec.Label, labels[:n]).Values(), labels[n:], number)
 				t.Logf("loss %.4f, a constant %.4f: %.3f", got, constant, got/constant)
 				if !(got <= bound*constant) {
 					t.Errorf("loss %v, a constant has %v", got, constant)

@@ -83,8 +83,8 @@ func detach(ctx context.Context, timeout time.Duration) (context.Context, contex
 	return context.WithTimeout(context.WithoutCancel(ctx), timeout)
 }
 
-// fetch sends a command to the leading trainer and decodes its result.
-func fetch[T any](ctx context.Context, c link.Commander, verb string, args map[string]string) (T, error) {
+// queryLeader sends a command to the leading trainer and decodes its result.
+func queryLeader[T any](ctx context.Context, c link.Commander, verb string, args map[string]string) (T, error) {
 	var v T
 	ctx, cancel := detach(ctx, fetchTimeout)
 	defer cancel()

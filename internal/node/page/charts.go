@@ -48,7 +48,7 @@ func (p *Page) serveCharts(w http.ResponseWriter, r *http.Request) {
 		}
 		since = time.Now().Add(-d)
 	}
-	m, err := p.history(r.Context(), r.PathValue("model"))
+	m, err := p.qualityCharts(r.Context(), r.PathValue("model"))
 	if err != nil {
 		writeUnavailable(w, err)
 		return
@@ -56,7 +56,7 @@ func (p *Page) serveCharts(w http.ResponseWriter, r *http.Request) {
 	offset, _ := strconv.Atoi(r.FormValue("offset")) // the default is UTC
 	zone := time.FixedZone("", 60*min(max(offset, -14*60), 14*60))
 	if timeRange == "" {
-		writeFigures(w, r, "", chart.Figures(m, zone))
+		writeFigures(w, r, "", chart.QualityFigures(m, zone))
 		return
 	}
 	figures, note := chart.OverTime(m, zone, since), ""
@@ -87,9 +87,9 @@ func (p *Page) serveDrift(w http.ResponseWriter, r *http.Request) {
 		writeFigures(w, r, emptyNote("No distributions are available yet. They appear when the drift detector has seen enough rows."), nil)
 	case len(judging.Distributions) < len(judging.Drift):
 		note := fmt.Sprintf("The first %d of %d drifting columns.", len(judging.Distributions), len(judging.Drift))
-		writeFigures(w, r, textNote(note), chart.Drift(judging.Distributions))
+		writeFigures(w, r, textNote(note), chart.DriftFigures(judging.Distributions))
 	default:
-		writeFigures(w, r, "", chart.Drift(judging.Distributions))
+		writeFigures(w, r, "", chart.DriftFigures(judging.Distributions))
 	}
 }
 
@@ -97,7 +97,7 @@ func (p *Page) serveDrift(w http.ResponseWriter, r *http.Request) {
 // response gives the reason, and the calibration from training.
 func (p *Page) serveCurves(w http.ResponseWriter, r *http.Request) {
 	model := r.PathValue("model")
-	m, err := p.history(r.Context(), model)
+	m, err := p.qualityCharts(r.Context(), model)
 	if err != nil {
 		writeUnavailable(w, err)
 		return
@@ -143,18 +143,18 @@ func (p *Page) serveCurves(w http.ResponseWriter, r *http.Request) {
 	for _, text := range e.Notes {
 		note += " Note: " + text + "."
 	}
-	writeFigures(w, r, textNote(note), chart.Curves(e))
+	writeFigures(w, r, textNote(note), chart.EvaluationFigures(e))
 }
 
 // serveImportance responds with the permutation importance of a model's columns. It is measured only on request.
 func (p *Page) serveImportance(w http.ResponseWriter, r *http.Request) {
 	model := r.PathValue("model")
-	m, err := p.history(r.Context(), model)
+	m, err := p.qualityCharts(r.Context(), model)
 	if err != nil {
 		writeUnavailable(w, err)
 		return
 	}
-	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (*quality.Matters, error) {
+	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (*quality.ColumnImportance, error) {
 		ctx, cancel := detach(r.Context(), fetchTimeout)
 		defer cancel()
 		return p.cfg.History.Matters(ctx, model)
@@ -168,7 +168,7 @@ func (p *Page) serveImportance(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var figures []chart.Figure
-	if f := chart.Importance(measured.Importance, m.Label); f != nil {
+	if f := chart.ImportanceFigure(measured.Importance, m.Label); f != nil {
 		f.Says += fmt.Sprintf(" Measured with version %d, on rows that it was not trained on.", measured.Version)
 		figures = append(figures, *f)
 	}
@@ -200,8 +200,8 @@ func writeFigures(w http.ResponseWriter, r *http.Request, note string, figures [
 	_, _ = io.WriteString(w, note+chart.HTML(figures, float64(min(max(width, minWidth), maxWidth)))) // fails only if the client has gone
 }
 
-// history returns a model's history. The previous result is kept, so that only newer entries are fetched.
-func (p *Page) history(ctx context.Context, model string) (*quality.Model, error) {
+// qualityCharts returns a model's history. The previous result is kept, so that only newer entries are fetched.
+func (p *Page) qualityCharts(ctx context.Context, model string) (*quality.Model, error) {
 	if err := snapshot.CheckName("model", model); err != nil {
 		return nil, err
 	}
@@ -215,9 +215,9 @@ func (p *Page) history(ctx context.Context, model string) (*quality.Model, error
 	}
 	c := p.histories.forModel(model)
 	return c.get("", historyTTL, func() (*quality.Model, error) {
-		var known *quality.Judged
+		var known *quality.GateRecords
 		if c.value != nil {
-			known = &c.value.Judged
+			known = &c.value.GateRecords
 		}
 		return fetchHistory(ctx, p.cfg.History, model, job, known)
 	})
@@ -225,14 +225,14 @@ func (p *Page) history(ctx context.Context, model string) (*quality.Model, error
 
 // fetchHistory fetches the entries of a model's history that are newer than those in the argument known, and adds the
 // job's current state. Both job and known may be nil.
-func fetchHistory(ctx context.Context, c quality.Service, model string, job *jobs.Status, known *quality.Judged) (*quality.Model, error) {
+func fetchHistory(ctx context.Context, c quality.Service, model string, job *jobs.Status, known *quality.GateRecords) (*quality.Model, error) {
 	ctx, cancel := detach(ctx, fetchTimeout)
 	defer cancel()
-	judged, err := quality.Ask(ctx, c, model, known)
+	judged, err := quality.FetchGateRecords(ctx, c, model, known)
 	if err != nil {
 		return nil, err
 	}
-	m := &quality.Model{Judged: *judged, Now: quality.Now{At: time.Now().UnixMilli()}}
+	m := &quality.Model{GateRecords: *judged, Now: quality.Now{At: time.Now().UnixMilli()}}
 	if job == nil {
 		return m, nil
 	}

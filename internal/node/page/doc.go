@@ -2,6 +2,6 @@
 // page for each model with its alerts, charts, versions and a form for trying a prediction.
 //
 // static/ holds the page, which polls /page/state every two seconds. state.go assembles that state
-// from the leading trainer and this node's serving, and advice.go detects problems. Charts and
+// from the leading trainer and this node's serving, and alerts.go detects problems. Charts and
 // versions have their own routes, which only a model's page requests.
 package page

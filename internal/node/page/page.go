@@ -26,7 +26,7 @@ import (
 
 // Config has the data sources of a Page and its access rule.
 type Config struct {
-	Node Node
+	Node NodeInfo
 	// Command sends commands to the leading trainer.
 	Command link.Commander
 	// History provides the data of the charts, and the jobs and versions that compete to serve each model.
@@ -34,15 +34,15 @@ type Config struct {
 	// Serving is this node's prediction server, or nil if the node does not serve.
 	Serving *serving.Server
 	// Judging returns the status that a model's judge has published, or nil if the model is not being judged.
-	Judging func(ctx context.Context, model string) (*wire.Judging, error)
+	Judging func(ctx context.Context, model string) (*wire.JudgeStatus, error)
 	// Topics returns the topics of the stream. It may be nil.
-	Topics func(ctx context.Context) ([]diskspace.Topic, error)
+	Topics func(ctx context.Context) ([]diskspace.TopicUsage, error)
 	// Sees returns the parts of /page/state that the sender of a request may see.
 	Sees func(*http.Request) Rights
 }
 
-// Node identifies the node that serves the page.
-type Node struct {
+// NodeInfo identifies the node that serves the page.
+type NodeInfo struct {
 	ID      string   `json:"id"`
 	Version string   `json:"version,omitempty"`
 	Roles   []string `json:"roles"`
@@ -56,8 +56,8 @@ type Rights struct {
 	Model func(name string) bool
 }
 
-// hides reports whether a model or pipe is outside the caller's scope.
-func (r Rights) hides(name string) bool { return r.Model != nil && !r.Model(name) }
+// isOutOfScope reports whether a model or pipe is outside the caller's scope.
+func (r Rights) isOutOfScope(name string) bool { return r.Model != nil && !r.Model(name) }
 
 //go:embed static
 var static embed.FS
@@ -72,20 +72,20 @@ type Page struct {
 	jobs        cache[[]jobs.Status]
 	sessions    cache[[]wire.Session]
 	contenders  cache[[]wire.Contender]
-	topics      cache[[]diskspace.Topic]
+	topics      cache[[]diskspace.TopicUsage]
 	versions    modelCaches[[]judge.VersionStatus]
 	histories   modelCaches[*quality.Model]
 	evaluations modelCaches[*quality.Evaluation]
-	importance  modelCaches[*quality.Matters]
+	importance  modelCaches[*quality.ColumnImportance]
 
 	evaluating sync.Mutex // allows one evaluation at a time, because each loads a version in the judge
 
-	mu     sync.Mutex        // guards meters
-	meters map[string]*meter // each model's meter, by model name
+	mu     sync.Mutex               // guards meters
+	meters map[string]*trafficMeter // each model's meter, by model name
 }
 
 // New returns a Page.
-func New(cfg Config) *Page { return &Page{cfg: cfg, meters: map[string]*meter{}} }
+func New(cfg Config) *Page { return &Page{cfg: cfg, meters: map[string]*trafficMeter{}} }
 
 // Routes returns the page's handlers by their http.ServeMux patterns. The caller decides who may use each route.
 func (p *Page) Routes() map[string]http.HandlerFunc {

@@ -30,7 +30,7 @@ type cluster struct {
 	members    []wire.Session
 	versions   []judge.VersionStatus
 	contenders []wire.Contender
-	judged     quality.Judged
+	judged     quality.GateRecords
 	err        error
 	evaluation *quality.Evaluation // evaluation to return; nil simulates a topic with too few rows
 	calls      map[string]int
@@ -57,7 +57,7 @@ func (c *cluster) Rivals(_ context.Context, model string) ([]wire.Contender, err
 	return c.contenders, c.err
 }
 
-func (c *cluster) Judged(_ context.Context, model string, _, _ int64) (*quality.Judged, error) {
+func (c *cluster) Judged(_ context.Context, model string, _, _ int64) (*quality.GateRecords, error) {
 	c.calls[quality.VerbJudged+model]++
 	judged := c.judged
 	return &judged, c.err
@@ -65,12 +65,12 @@ func (c *cluster) Judged(_ context.Context, model string, _, _ int64) (*quality.
 
 func (c *cluster) Learned(context.Context, string) (progress.Curve, error) {
 	c.calls[quality.VerbLearned]++
-	return progress.Curve{Windows: []progress.Window{{Until: 900, Loss: 0.31, Constant: 0.62}}}, c.err
+	return progress.Curve{Windows: []progress.LossWindow{{Until: 900, Loss: 0.31, Constant: 0.62}}}, c.err
 }
 
-func (c *cluster) Matters(_ context.Context, model string) (*quality.Matters, error) {
+func (c *cluster) Matters(_ context.Context, model string) (*quality.ColumnImportance, error) {
 	c.calls[quality.VerbMatters+model]++
-	return &quality.Matters{Version: 3, Importance: &attribution.Importance{Loss: "log_loss", Value: 0.4, Rows: 900, Columns: []attribution.Column{{Name: "city", Importance: 0.25}}}}, c.err
+	return &quality.ColumnImportance{Version: 3, Importance: &attribution.Importance{Loss: "log_loss", Value: 0.4, Rows: 900, Columns: []attribution.Column{{Name: "city", Importance: 0.25}}}}, c.err
 }
 
 func (c *cluster) Curves(_ context.Context, model string) (*quality.Evaluation, error) {
@@ -131,7 +131,7 @@ func TestStateListsContenders(t *testing.T) {
 func TestStateListsJobsAndMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // use a fake clock, because cache entries expire with time
 		c := newCluster()
-		p := New(Config{Node: Node{ID: "n1"}, Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true, Predictions: true} }})
+		p := New(Config{Node: NodeInfo{ID: "n1"}, Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true, Predictions: true} }})
 		var st State
 		for range 3 {
 			if code, body := get(t, p, "/page/state", &st); code != http.StatusOK {
@@ -162,7 +162,7 @@ func TestStateListsJobsAndMembers(t *testing.T) {
 // A client that may not list jobs does not see them on the page either.
 func TestStateKeepsToRights(t *testing.T) {
 	c := newCluster()
-	p := New(Config{Node: Node{ID: "n1"}, Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Predictions: true} }})
+	p := New(Config{Node: NodeInfo{ID: "n1"}, Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Predictions: true} }})
 	var st State
 	_, body := get(t, p, "/page/state", &st)
 	if strings.Contains(body, "clicks") || len(st.Members) != 0 || st.Limits == "" || len(c.calls) != 0 {
@@ -238,7 +238,7 @@ func TestAlerts(t *testing.T) {
 }
 
 func TestRatesAreOfTheLastMinute(t *testing.T) {
-	var p meter
+	var p trafficMeter
 	at := time.Unix(1000, 0)
 	if r := p.rates(at, serving.Traffic{Answered: 1000}); r.Seconds != 0 || r.Altogether != 1000 {
 		t.Errorf("at first: %+v", r)
@@ -263,7 +263,7 @@ func TestCatchUpTime(t *testing.T) {
 		examples, from, to int64
 		want               float64
 	}{{1000, 50_000, 40_000, 80}, {1000, 50_000, 60_000, -1}, {1000, 0, 0, 0}, {100_000, 10, 90, 0}} {
-		var p meter
+		var p trafficMeter
 		p.catchUpTime(at, 0, c.from)
 		if got := p.catchUpTime(at.Add(20*time.Second), c.examples, c.to); got != c.want {
 			t.Errorf("%+v: %v", c, got)
@@ -275,7 +275,7 @@ func TestCatchUpTime(t *testing.T) {
 func TestCharts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // use a fake clock, because cache entries expire with time
 		c := newCluster()
-		c.judged = quality.Judged{Model: "clicks", Versions: []quality.Version{{Number: 4, Examples: 800, Made: 1e12}}}
+		c.judged = quality.GateRecords{Model: "clicks", Versions: []quality.Version{{Number: 4, Examples: 800, Made: 1e12}}}
 		p := New(Config{Command: c, History: c})
 		for _, query := range []string{"", "?width=343&offset=60", "?width=-5&offset=99999999", "?width=x"} {
 			code, body := get(t, p, "/page/charts/clicks"+query, nil)

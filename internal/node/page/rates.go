@@ -20,9 +20,9 @@ type Rates struct {
 	Altogether int64   `json:"altogether"` // number of requests answered since the node started
 }
 
-// meter holds samples of a model's counters from the last minute. Requests for the page's state add the samples, at
+// trafficMeter holds samples of a model's counters from the last minute. Requests for the page's state add the samples, at
 // most one per second.
-type meter struct {
+type trafficMeter struct {
 	mu      sync.Mutex // guards the other fields
 	traffic []sample[serving.Traffic]
 	trained []sample[[2]int64] // each sample is the number of trained rows and the backlog
@@ -52,7 +52,7 @@ func addSample[T any](all []sample[T], at time.Time, v T) ([]sample[T], sample[T
 	return all, all[0]
 }
 
-func (m *meter) rates(at time.Time, t serving.Traffic) *Rates {
+func (m *trafficMeter) rates(at time.Time, t serving.Traffic) *Rates {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var first sample[serving.Traffic]
@@ -93,7 +93,7 @@ func quantile(t *serving.Traffic, q float64) float64 {
 
 // catchUpTime estimates the seconds until the backlog is trained, at the rate of the last minute. It returns -1 if the backlog is
 // growing, and 0 if there is no estimate.
-func (m *meter) catchUpTime(at time.Time, examples, behind int64) float64 {
+func (m *trafficMeter) catchUpTime(at time.Time, examples, behind int64) float64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var first sample[[2]int64]

@@ -20,14 +20,14 @@ import (
 
 // State is the response of /page/state.
 type State struct {
-	Node Node `json:"node"`
+	Node NodeInfo `json:"node"`
 	// Limits explains which data the viewer is not allowed to see.
-	Limits  string    `json:"limits,omitempty"`
-	Wrong   []Trouble `json:"wrong"`
-	Models  []Model   `json:"models"`
-	Members []Member  `json:"members"`
+	Limits  string   `json:"limits,omitempty"`
+	Wrong   []Alert  `json:"wrong"`
+	Models  []Model  `json:"models"`
+	Members []Member `json:"members"`
 	// Topics lists the topics of the stream, without those in Kafka.
-	Topics []diskspace.Topic `json:"topics,omitempty"`
+	Topics []diskspace.TopicUsage `json:"topics,omitempty"`
 }
 
 // Model describes a model and its job, or a pipe. Fields are zero if the model has no job, or if this node does not serve it.
@@ -43,7 +43,7 @@ type Model struct {
 	Regression bool   `json:"regression,omitempty"`
 	Topic      string `json:"topic,omitempty"` // the topic that the job or pipe reads
 	// Pipe is set if the entry is a pipe instead of a model.
-	Pipe *Pipe `json:"pipe,omitempty"`
+	Pipe *PipeOutput `json:"pipe,omitempty"`
 	// Key changes whenever the model's versions or the decisions on them may have changed.
 	Key string `json:"key"`
 	// JobState is the job's state. The field State is the same state with details added. Reason explains a pause or a
@@ -52,9 +52,9 @@ type Model struct {
 	State    string `json:"state,omitempty"`
 	Reason   string `json:"reason,omitempty"`
 	// Served is the mean loss of the served predictions, next to that of the constant baseline.
-	Served *Served `json:"served,omitempty"`
+	Served *ServedLoss `json:"served,omitempty"`
 	// Alerts takes the place of the losses for a job without a label.
-	Alerts *progress.Alerts `json:"alerts,omitempty"`
+	Alerts *progress.AlertSummary `json:"alerts,omitempty"`
 	// The field Live is the champion's loss on the newest rows. The field Learns is the progressive validation loss of
 	// the model in training.
 	Live     *Losses `json:"live,omitempty"`
@@ -68,17 +68,17 @@ type Model struct {
 	Windows string `json:"windows,omitempty"`
 	// The field Made is the creation time of the version that this node serves. The field Knows is the event time up to
 	// which that version was trained on all events. Both are Unix milliseconds.
-	Made    int64  `json:"made,omitempty"`
-	Knows   int64  `json:"knows,omitempty"`
-	Traffic *Rates `json:"traffic,omitempty"`
-	Try     *Form  `json:"try,omitempty"`
+	Made    int64           `json:"made,omitempty"`
+	Knows   int64           `json:"knows,omitempty"`
+	Traffic *Rates          `json:"traffic,omitempty"`
+	Try     *PredictionForm `json:"try,omitempty"`
 	// Contenders lists the alternatives to the champion: rival jobs, imported versions and labelled versions. It
 	// includes the model's own job for comparison.
 	Contenders []wire.Contender `json:"contenders,omitempty"`
 }
 
-// Pipe describes the output of a pipe.
-type Pipe struct {
+// PipeOutput describes the output of a pipe.
+type PipeOutput struct {
 	Into    string `json:"into"`    // the topic that the pipe writes
 	Written int64  `json:"written"` // approximate number of rows written
 }
@@ -90,21 +90,21 @@ type Losses struct {
 	Rows     int64   `json:"rows"`
 }
 
-// Served is a model's main quality figure, the mean loss of its served predictions. Basis describes the rows that it
+// ServedLoss is a model's main quality figure, the mean loss of its served predictions. Basis describes the rows that it
 // was measured on.
-type Served struct {
+type ServedLoss struct {
 	tidemill.ServedLoss
 	Basis string `json:"basis"`
 }
 
-// Form describes the inputs and the classes of a model, for the prediction form.
-type Form struct {
-	Inputs  []Input  `json:"inputs"`
-	Classes []string `json:"classes,omitempty"`
+// PredictionForm describes the inputs and the classes of a model, for the prediction form.
+type PredictionForm struct {
+	Inputs  []FormField `json:"inputs"`
+	Classes []string    `json:"classes,omitempty"`
 }
 
-// Input is a field of a Form.
-type Input struct {
+// FormField is a field of a PredictionForm.
+type FormField struct {
 	Name     string          `json:"name"`
 	Datatype string          `json:"datatype"`
 	List     bool            `json:"list,omitempty"`
@@ -136,19 +136,19 @@ func (p *Page) serveState(w http.ResponseWriter, r *http.Request) {
 
 // state assembles the parts of the State that rights allow.
 func (p *Page) state(ctx context.Context, rights Rights, wantsForm func(model string) bool) *State {
-	st := &State{Node: p.cfg.Node, Wrong: []Trouble{}, Models: []Model{}, Members: []Member{}}
+	st := &State{Node: p.cfg.Node, Wrong: []Alert{}, Models: []Model{}, Members: []Member{}}
 	var all []jobs.Status
 	if rights.Jobs {
 		var err error
 		all, err = p.jobStatuses(ctx)
 		if err != nil {
-			st.Wrong = append(st.Wrong, unreachable(err))
+			st.Wrong = append(st.Wrong, unreachableAlert(err))
 		}
-		all = slices.DeleteFunc(slices.Clone(all), func(j jobs.Status) bool { return rights.hides(modelOf(&j).Name) })
+		all = slices.DeleteFunc(slices.Clone(all), func(j jobs.Status) bool { return rights.isOutOfScope(modelOf(&j).Name) })
 		if members, err := p.sessions.get("", stateTTL, func() ([]wire.Session, error) {
-			return fetch[[]wire.Session](ctx, p.cfg.Command, jobs.VerbMembers, nil)
+			return queryLeader[[]wire.Session](ctx, p.cfg.Command, jobs.VerbMembers, nil)
 		}); err == nil {
-			st.Members = p.members(members, all)
+			st.Members = p.memberWorkloads(members, all)
 		}
 	} else {
 		st.Limits = notForClients
@@ -173,13 +173,13 @@ func (p *Page) state(ctx context.Context, rights Rights, wantsForm func(model st
 		return st
 	}
 	for _, name := range s.Models(ctx) {
-		if rights.hides(name) {
+		if rights.isOutOfScope(name) {
 			continue
 		}
 		m := st.model(name)
 		p.addServing(ctx, m, rights, wantsForm(name))
 		loadError := s.Trouble(name)
-		if slices.ContainsFunc(st.Wrong, func(t Trouble) bool { return t.Model == name && strings.HasSuffix(t.What, loadError) }) {
+		if slices.ContainsFunc(st.Wrong, func(t Alert) bool { return t.Model == name && strings.HasSuffix(t.What, loadError) }) {
 			loadError = "" // the job's list has it
 		}
 		st.Wrong = append(st.Wrong, servingAlerts(m, loadError)...)
@@ -205,7 +205,7 @@ func (p *Page) addContenders(ctx context.Context, st *State, rights Rights) {
 		return p.cfg.History.Rivals(ctx, "")
 	})
 	for _, c := range all {
-		if rights.hides(c.Model) {
+		if rights.isOutOfScope(c.Model) {
 			continue
 		}
 		m := st.model(c.Model)
@@ -224,13 +224,13 @@ func (p *Page) addTopics(ctx context.Context, st *State, rights Rights) {
 	if p.cfg.Topics == nil {
 		return
 	}
-	all, _ := p.topics.get("", topicsTTL, func() ([]diskspace.Topic, error) {
+	all, _ := p.topics.get("", topicsTTL, func() ([]diskspace.TopicUsage, error) {
 		ctx, cancel := detach(ctx, time.Second)
 		defer cancel()
 		return p.cfg.Topics(ctx)
 	})
-	st.Topics = slices.DeleteFunc(slices.Clone(all), func(t diskspace.Topic) bool { return rights.hides(t.Topic) })
-	slices.SortFunc(st.Topics, func(a, b diskspace.Topic) int { return cmp.Compare(a.Topic, b.Topic) })
+	st.Topics = slices.DeleteFunc(slices.Clone(all), func(t diskspace.TopicUsage) bool { return rights.isOutOfScope(t.Topic) })
+	slices.SortFunc(st.Topics, func(a, b diskspace.TopicUsage) int { return cmp.Compare(a.Topic, b.Topic) })
 }
 
 // addServing adds the data of this node's prediction server: traffic, freshness and, if withForm is set, the prediction form.
@@ -254,7 +254,7 @@ func (p *Page) addServing(ctx context.Context, m *Model, rights Rights, withForm
 	if !withForm {
 		return
 	}
-	m.Try = &Form{Classes: slices.Clone(d.Classes)}
+	m.Try = &PredictionForm{Classes: slices.Clone(d.Classes)}
 	if len(d.Classes) == 2 && d.Classes[0] != "0" && d.Classes[1] == "1" { // the job names only the negative class
 		m.Try.Classes[1] = "not " + d.Classes[0]
 	}
@@ -263,7 +263,7 @@ func (p *Page) addServing(ctx context.Context, m *Model, rights Rights, withForm
 		row, _ = s.Example(ctx, m.Name) // on an error there is no example row, and the form's fields start empty
 	}
 	for _, f := range d.Inputs {
-		m.Try.Inputs = append(m.Try.Inputs, Input{Name: f.Name, Datatype: f.Datatype, List: len(f.Shape) > 1, Example: row[f.Name]})
+		m.Try.Inputs = append(m.Try.Inputs, FormField{Name: f.Name, Datatype: f.Datatype, List: len(f.Shape) > 1, Example: row[f.Name]})
 	}
 }
 
@@ -280,7 +280,7 @@ func modelOf(j *jobs.Status) Model {
 	switch {
 	case j.Pipe != nil:
 		m.Name, m.Serves = j.Job, "no model: it fills topic "+j.Pipe.Into
-		m.Pipe = &Pipe{Into: j.Pipe.Into, Written: j.Pipe.Written}
+		m.Pipe = &PipeOutput{Into: j.Pipe.Into, Written: j.Pipe.Written}
 	case len(j.Constant) > 0:
 		m.Serves = "the constant " + formatNumbers(j.Constant)
 	case j.Champion > 0 && j.Provisional:
@@ -295,7 +295,7 @@ func modelOf(j *jobs.Status) Model {
 		m.Behind += n
 	}
 	if s := j.Served; s != nil {
-		m.Served = &Served{*s, s.Basis()}
+		m.Served = &ServedLoss{*s, s.Basis()}
 	}
 	if j.Live != nil {
 		m.Live = &Losses{j.Live.Loss, j.Live.Constant, j.Live.Rows}
@@ -318,8 +318,8 @@ func formatNumbers(values []float32) string {
 	return strings.Join(words, ", ")
 }
 
-// members returns the work and the backlog of each process.
-func (p *Page) members(all []wire.Session, jobs []jobs.Status) []Member {
+// memberWorkloads returns the work and the backlog of each process.
+func (p *Page) memberWorkloads(all []wire.Session, jobs []jobs.Status) []Member {
 	out := make([]Member, 0, len(all))
 	for _, s := range all {
 		m := Member{ID: s.ID, Roles: s.Roles, Leaving: s.Leaving, Does: []string{}}
@@ -360,17 +360,17 @@ func (p *Page) members(all []wire.Session, jobs []jobs.Status) []Member {
 // jobStatuses returns the status of all jobs and pipes. The caller must not modify the list.
 func (p *Page) jobStatuses(ctx context.Context) ([]jobs.Status, error) {
 	return p.jobs.get("", stateTTL, func() ([]jobs.Status, error) {
-		return fetch[[]jobs.Status](ctx, p.cfg.Command, jobs.VerbJobs, nil)
+		return queryLeader[[]jobs.Status](ctx, p.cfg.Command, jobs.VerbJobs, nil)
 	})
 }
 
 // meterOf returns a model's meter, creating it if needed.
-func (p *Page) meterOf(model string) *meter {
+func (p *Page) meterOf(model string) *trafficMeter {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	m := p.meters[model]
 	if m == nil {
-		m = &meter{}
+		m = &trafficMeter{}
 		p.meters[model] = m
 	}
 	return m

@@ -51,7 +51,7 @@ func (p *Page) recentVersions(ctx context.Context, model string) ([]Version, err
 		}
 	}
 	all, err := p.versions.forModel(model).get(key, versionsTTL, func() ([]judge.VersionStatus, error) {
-		all, err := fetch[[]judge.VersionStatus](ctx, p.cfg.Command, jobs.VerbVersions, map[string]string{"model": model, "evidence": "true"})
+		all, err := queryLeader[[]judge.VersionStatus](ctx, p.cfg.Command, jobs.VerbVersions, map[string]string{"model": model, "evidence": "true"})
 		if errors.Is(err, tidemill.ErrNotFound) {
 			return nil, nil // the job has not created a version yet
 		}

@@ -69,21 +69,21 @@ func Rows(n int, seed uint64) arrow.RecordBatch {
 func Files(tb testing.TB, name string, number int64) *snapshot.VersionFiles {
 	tb.Helper()
 	spec := Spec(name)
-	return Make(tb, spec, number)
+	return RandomVersion(tb, spec, number)
 }
 
-// Make returns a version with random weights for any binary spec whose rows have Schema.
-func Make(tb testing.TB, spec tidemill.Spec, number int64) *snapshot.VersionFiles {
+// RandomVersion returns a version with random weights for any binary spec whose rows have Schema.
+func RandomVersion(tb testing.TB, spec tidemill.Spec, number int64) *snapshot.VersionFiles {
 	tb.Helper()
 	rows, probes := Rows(200, 3), Rows(16, 5)
 	defer rows.Release()
 	defer probes.Release()
-	return MakeOf(tb, spec, number, rows, probes)
+	return RandomVersionFor(tb, spec, number, rows, probes)
 }
 
-// MakeOf returns a version with random weights for any spec and schema. Its tables have entries for most of the values
+// RandomVersionFor returns a version with random weights for any spec and schema. Its tables have entries for most of the values
 // in rows.
-func MakeOf(tb testing.TB, spec tidemill.Spec, number int64, rows, probes arrow.RecordBatch) *snapshot.VersionFiles {
+func RandomVersionFor(tb testing.TB, spec tidemill.Spec, number int64, rows, probes arrow.RecordBatch) *snapshot.VersionFiles {
 	tb.Helper()
 	m, err := model.Compile(&spec, rows.Schema())
 	if err != nil {
@@ -100,7 +100,7 @@ func MakeOf(tb testing.TB, spec tidemill.Spec, number int64, rows, probes arrow.
 		},
 		Spec: spec, SchemaIPC: schema,
 	}
-	if m.Plan.Learns() {
+	if m.Plan.HasLearnedState() {
 		if f.Transforms, err = m.Plan.NewState().AppendBinary(nil); err != nil {
 			tb.Fatal(err)
 		}
@@ -108,7 +108,7 @@ func MakeOf(tb testing.TB, spec tidemill.Spec, number int64, rows, probes arrow.
 	r := rand.New(rand.NewPCG(uint64(number), 2))
 	var in engine.Inputs
 	state, err := m.Plan.LoadState(f.Transforms)
-	if !m.Plan.Learns() {
+	if !m.Plan.HasLearnedState() {
 		state, err = nil, nil
 	}
 	if err != nil {
@@ -118,7 +118,7 @@ func MakeOf(tb testing.TB, spec tidemill.Spec, number int64, rows, probes arrow.
 		tb.Fatal(err)
 	}
 	for t, look := range engine.Lookups(nil, &engine.Scratch{}, &in, m.Engine) {
-		table := snapshot.Frozen{TableSpec: m.Layout.Tables[t].TableSpec}
+		table := snapshot.VersionTable{TableSpec: m.Layout.Tables[t].TableSpec}
 		for _, id := range look.Unique {
 			if id%4 != 0 { // leave out a quarter of the ids, to test unknown ones
 				table.IDs = append(table.IDs, id)

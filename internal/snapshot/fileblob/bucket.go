@@ -25,13 +25,13 @@ const contentType = "application/octet-stream"
 // bucket is a driver.Bucket over a directory.
 type bucket struct {
 	root   string // absolute path of the store's directory
-	files  files
+	files  fileSystem
 	unlock func() error // releases the directory lock; nil if the bucket is read-only
 
-	crowded diskspace.Crowded // reports whether the disk is nearly full; nil if unknown
+	crowded diskspace.NearlyFullFunc // reports whether the disk is nearly full; nil if unknown
 
 	temps  atomic.Uint64 // counter for the names of temporary files
-	recent recent
+	recent recentFiles
 
 	// folders is read-locked while a write creates directories and publishes its file. It is write-locked while a
 	// delete removes empty directories.
@@ -45,7 +45,7 @@ type bucket struct {
 	pending map[string]chan struct{}
 }
 
-func newBucket(root string, f files, unlock func() error) *bucket {
+func newBucket(root string, f fileSystem, unlock func() error) *bucket {
 	return &bucket{root: root, files: f, unlock: unlock, pending: map[string]chan struct{}{}, durable: map[string]bool{root: true}}
 }
 
@@ -105,7 +105,7 @@ func (b *bucket) stat(ctx context.Context, name string) (fs.FileInfo, error) {
 	}
 	info, err := os.Stat(b.path(name))
 	if err != nil {
-		return nil, kindOf(err)
+		return nil, errorKind(err)
 	}
 	if !info.Mode().IsRegular() {
 		return nil, fmt.Errorf("%w: a folder has that name", tidemill.ErrNotFound)
@@ -131,7 +131,7 @@ func (b *bucket) NewRangeReader(ctx context.Context, name string, offset, length
 	}
 	f, err := os.Open(b.path(name))
 	if err != nil {
-		return nil, kindOf(err)
+		return nil, errorKind(err)
 	}
 	// Stat the open file, so that the size matches the bytes even if the name is replaced.
 	info, err := f.Stat()
@@ -140,7 +140,7 @@ func (b *bucket) NewRangeReader(ctx context.Context, name string, offset, length
 	}
 	if err != nil {
 		f.Close()
-		return nil, kindOf(err)
+		return nil, errorKind(err)
 	}
 	if length < 0 {
 		length = max(0, info.Size()-offset)
@@ -177,11 +177,11 @@ func (b *bucket) Delete(ctx context.Context, name string, opts *driver.DeleteOpt
 	}
 	defer release()
 	if err := os.Remove(b.path(name)); err != nil {
-		return kindOf(err)
+		return errorKind(err)
 	}
 	parent := filepath.Dir(b.path(name))
 	if err := b.files.syncDir(parent); err != nil {
-		return kindOf(err)
+		return errorKind(err)
 	}
 	// Remove directories that have become empty. The removal is not synced, because an empty directory that reappears
 	// after a power failure is harmless.
@@ -294,7 +294,7 @@ func (l *lister) walk(folder string) error {
 		return nil
 	}
 	if err != nil {
-		return kindOf(err)
+		return errorKind(err)
 	}
 	// Sort each directory by its name with a trailing slash, as blob names sort: "a-b" comes before "a/b".
 	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(listedAs(a), listedAs(b)) })
@@ -382,9 +382,9 @@ func (b *bucket) SignedURL(context.Context, string, *driver.SignedURLOptions) (s
 }
 
 // As implements driver.Bucket. If Options.Crowded was set, it stores that function, which reports whether the disk is
-// nearly full, in a *diskspace.Crowded.
+// nearly full, in a *diskspace.NearlyFullFunc.
 func (b *bucket) As(i any) bool {
-	crowded, ok := i.(*diskspace.Crowded)
+	crowded, ok := i.(*diskspace.NearlyFullFunc)
 	if !ok || b.crowded == nil {
 		return false
 	}

@@ -20,26 +20,26 @@ var errLocked = errors.New("locked")
 // so a stale lock never has to be removed by hand.
 func LockDir(dir string) (unlock func() error, err error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, fmt.Errorf("data directory %q cannot be made: %w", filepath.Base(dir), kindOf(err))
+		return nil, fmt.Errorf("data directory %q cannot be made: %w", filepath.Base(dir), errorKind(err))
 	}
 	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
-		return nil, fmt.Errorf("data directory %q cannot be locked: %w", filepath.Base(dir), kindOf(err))
+		return nil, fmt.Errorf("data directory %q cannot be locked: %w", filepath.Base(dir), errorKind(err))
 	}
 	if err := lockFile(f); err != nil {
 		f.Close()
 		if errors.Is(err, errLocked) {
 			return nil, fmt.Errorf("%w: data directory %q is in use by another process; stop that one or choose another directory", tidemill.ErrExists, filepath.Base(dir))
 		}
-		return nil, fmt.Errorf("data directory %q cannot be locked: %w", filepath.Base(dir), kindOf(err))
+		return nil, fmt.Errorf("data directory %q cannot be locked: %w", filepath.Base(dir), errorKind(err))
 	}
 	// Closing the file releases the lock. The file is not removed, because one process could then lock a new file while
 	// another locks the old one that it still has open.
 	return f.Close, nil
 }
 
-// Locked reports whether a process holds the lock of LockDir. It creates nothing.
-func Locked(dir string) bool {
+// IsDirLocked reports whether a process holds the lock of LockDir. It creates nothing.
+func IsDirLocked(dir string) bool {
 	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_RDWR, 0)
 	if err != nil {
 		return false

@@ -10,7 +10,7 @@ import (
 // checkName returns an error that wraps tidemill.ErrInvalid unless name is a valid blob name.
 func checkName(name string) error {
 	bad := func(why string) error {
-		return tidemill.Invalid("blob name %q %s", "use relative names of plain segments separated by '/'", clip(name), why)
+		return tidemill.Invalid("blob name %q %s", "use relative names of plain segments separated by '/'", truncateText(name), why)
 	}
 	if name == "" || len(name) > 1024 || !utf8.ValidString(name) {
 		return bad("is empty, too long or not valid UTF-8")
@@ -33,7 +33,7 @@ func checkName(name string) error {
 	return nil
 }
 
-func clip(s string) string {
+func truncateText(s string) string {
 	if len(s) > 64 {
 		return s[:64] + "…"
 	}

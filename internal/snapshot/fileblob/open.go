@@ -32,7 +32,7 @@ type Options struct {
 	// inspected. Writes are rejected.
 	ReadOnly bool
 	// Crowded optionally reports whether the disk is nearly full. Callers retrieve it with blob.Bucket.As.
-	Crowded diskspace.Crowded
+	Crowded diskspace.NearlyFullFunc
 }
 
 // Open opens the store in dir, creating the directory and the store if necessary, and locks it until the bucket is
@@ -51,7 +51,7 @@ func Open(dir string, opts Options) (*blob.Bucket, error) {
 func open(dir string, opts Options) (*bucket, error) {
 	root, err := filepath.Abs(dir)
 	if err != nil {
-		return nil, fmt.Errorf("store directory: %w", kindOf(err))
+		return nil, fmt.Errorf("store directory: %w", errorKind(err))
 	}
 	if opts.ReadOnly {
 		switch found, err := checkFormat(root); {
@@ -89,10 +89,10 @@ func prepare(root string) error {
 	}
 	temp := filepath.Join(root, tempName)
 	if err := os.RemoveAll(temp); err != nil {
-		return fmt.Errorf("store directory: half-written files cannot be removed: %w", kindOf(err))
+		return fmt.Errorf("store directory: half-written files cannot be removed: %w", errorKind(err))
 	}
 	if err := os.Mkdir(temp, 0o700); err != nil {
-		return fmt.Errorf("store directory cannot be written to: %w", kindOf(err))
+		return fmt.Errorf("store directory cannot be written to: %w", errorKind(err))
 	}
 	if found {
 		return nil
@@ -107,7 +107,7 @@ func prepare(root string) error {
 		err = errors.Join(syncDir(root), syncDir(filepath.Dir(root)))
 	}
 	if err != nil {
-		return fmt.Errorf("store directory: its format cannot be recorded: %w", kindOf(err))
+		return fmt.Errorf("store directory: its format cannot be recorded: %w", errorKind(err))
 	}
 	return nil
 }
@@ -129,7 +129,7 @@ func checkFormat(root string) (found bool, err error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("store directory: its format cannot be read: %w", kindOf(err))
+		return false, fmt.Errorf("store directory: its format cannot be read: %w", errorKind(err))
 	}
 	digits, whole := strings.CutSuffix(string(data), "\n")
 	n, err := strconv.Atoi(digits)
@@ -153,7 +153,7 @@ func checkUsable(root string) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("store directory cannot be read: %w", kindOf(err))
+		return fmt.Errorf("store directory cannot be read: %w", errorKind(err))
 	}
 	for _, e := range entries {
 		if e.Name() != lockName && e.Name() != tempName && e.Name() != LostAndFound {

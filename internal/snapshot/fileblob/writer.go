@@ -27,7 +27,7 @@ func (b *bucket) NewTypedWriter(ctx context.Context, name, _ string, opts *drive
 	temp := filepath.Join(b.root, tempName, strconv.FormatUint(b.temps.Add(1), 10)+"-"+strconv.Itoa(os.Getpid()))
 	f, err := b.files.create(temp)
 	if err != nil {
-		return nil, kindOf(err)
+		return nil, errorKind(err)
 	}
 	w := &writer{ctx: ctx, b: b, name: name, temp: temp, f: f, createOnly: opts.IfNotExist}
 	if opts.BeforeWrite != nil {
@@ -61,7 +61,7 @@ func (w *writer) Write(p []byte) (int, error) {
 	w.bytes += int64(n)
 	if err != nil {
 		// Clean up now, because blob.Writer does not always call Close after a failed write.
-		w.discard(kindOf(err))
+		w.discard(errorKind(err))
 	}
 	return n, w.err
 }
@@ -80,7 +80,7 @@ func (w *writer) Close() error {
 	}
 	if w.err == nil {
 		if err := w.f.Sync(); err != nil {
-			w.err = kindOf(err)
+			w.err = errorKind(err)
 		}
 	}
 	if w.err != nil {
@@ -88,7 +88,7 @@ func (w *writer) Close() error {
 		return w.err
 	}
 	if err := w.f.Close(); err != nil {
-		w.discard(kindOf(err))
+		w.discard(errorKind(err))
 		return w.err
 	}
 	w.err = w.publish()
@@ -116,24 +116,24 @@ func (w *writer) publish() error {
 		return err
 	}
 	if !w.createOnly {
-		return w.replace(path, parent)
+		return w.renameOverBlob(path, parent)
 	}
 	if err := w.b.files.link(w.temp, path); err != nil {
 		if errors.Is(err, fs.ErrExist) {
 			return fmt.Errorf("%w: blob %s", tidemill.ErrExists, w.name)
 		}
-		return kindOf(err)
+		return errorKind(err)
 	}
 	if err := w.b.files.syncDir(parent); err != nil {
 		// Readers wait until this write releases the name, so none has seen the blob and it is safe to remove.
-		return errors.Join(kindOf(err), pathless(os.Remove(path)))
+		return errors.Join(errorKind(err), errorWithoutPath(os.Remove(path)))
 	}
 	return nil
 }
 
-// replace renames the temporary file over the blob. If the directory cannot be synced, it restores the old file, so
+// renameOverBlob renames the temporary file over the blob. If the directory cannot be synced, it restores the old file, so
 // that the failed write has no visible effect.
-func (w *writer) replace(path, parent string) error {
+func (w *writer) renameOverBlob(path, parent string) error {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		return fmt.Errorf("%w: blob %s: there are blobs below that name", tidemill.ErrInvalid, w.name)
 	}
@@ -141,23 +141,23 @@ func (w *writer) replace(path, parent string) error {
 	defer os.Remove(old)
 	had := os.Link(path, old) == nil
 	if err := w.b.files.rename(w.temp, path); err != nil {
-		return kindOf(err)
+		return errorKind(err)
 	}
 	err := w.b.files.syncDir(parent)
 	if err == nil {
 		return nil
 	}
 	if had {
-		return errors.Join(kindOf(err), pathless(os.Rename(old, path)))
+		return errors.Join(errorKind(err), errorWithoutPath(os.Rename(old, path)))
 	}
-	return errors.Join(kindOf(err), pathless(os.Remove(path)))
+	return errors.Join(errorKind(err), errorWithoutPath(os.Remove(path)))
 }
 
-func pathless(err error) error {
+func errorWithoutPath(err error) error {
 	if err == nil {
 		return nil
 	}
-	return kindOf(err)
+	return errorKind(err)
 }
 
 // makeFolder creates a directory and its parents. Each one is made durable before anything is created in it.
@@ -183,7 +183,7 @@ func (b *bucket) makeFolder(path string) error {
 		err = b.files.syncDir(filepath.Dir(path))
 	}
 	if err != nil {
-		return kindOf(err)
+		return errorKind(err)
 	}
 	b.mu.Lock()
 	b.durable[path] = true

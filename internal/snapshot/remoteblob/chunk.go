@@ -32,8 +32,8 @@ func poolOf(size int64) *sync.Pool {
 // newChunk returns a buffer for one message: a small one if size bytes fit into it, and a full-size one otherwise.
 func newChunk(size int64) *[]byte { return poolOf(size).Get().(*[]byte) }
 
-// lent wraps a message whose chunk points into a pooled buffer. The buffer returns to its pool once the message is
+// zeroCopyMessage wraps a message whose chunk points into a pooled buffer. The buffer returns to its pool once the message is
 // sent.
-func lent(m proto.Message, memory *[]byte) *rpc.Lent {
-	return &rpc.Lent{Message: m, Done: func() { poolOf(int64(len(*memory))).Put(memory) }}
+func zeroCopyMessage(m proto.Message, memory *[]byte) *rpc.ZeroCopyOutgoing {
+	return &rpc.ZeroCopyOutgoing{Message: m, Done: func() { poolOf(int64(len(*memory))).Put(memory) }}
 }

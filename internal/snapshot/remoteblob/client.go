@@ -93,16 +93,16 @@ func (b *bucket) NewRangeReader(ctx context.Context, name string, offset, length
 	if length >= 0 {
 		left = min(left, length)
 	}
-	return &reader{stream: stream, cancel: cancel, left: left, in: rpc.Held{Message: new(storepb.GetReply)},
+	return &reader{stream: stream, cancel: cancel, left: left, in: rpc.ZeroCopyIncoming{Message: new(storepb.GetReply)},
 		attrs: driver.ReaderAttributes{ContentType: contentType, Size: size, ModTime: modTime(first.GetInfo())}}, nil
 }
 
 type reader struct {
 	stream grpc.ServerStreamingClient[storepb.GetReply]
 	cancel context.CancelFunc
-	in     rpc.Held // most recently received message
-	chunk  []byte   // unread bytes of the current message
-	left   int64    // number of bytes that Read has not returned yet, including the rest of the current message
+	in     rpc.ZeroCopyIncoming // most recently received message
+	chunk  []byte               // unread bytes of the current message
+	left   int64                // number of bytes that Read has not returned yet, including the rest of the current message
 	attrs  driver.ReaderAttributes
 }
 
@@ -224,7 +224,7 @@ func (w *writer) flush() bool {
 	w.buf, w.n = nil, 0
 	w.sum.Write(chunk)
 	w.size += int64(len(chunk))
-	return w.send(lent(&storepb.PutRequest{Part: &storepb.PutRequest_Chunk{Chunk: chunk}}, buf))
+	return w.send(zeroCopyMessage(&storepb.PutRequest{Part: &storepb.PutRequest_Chunk{Chunk: chunk}}, buf))
 }
 
 // Close sends the final message with the size and checksum, and waits until the blob is durable.
@@ -286,10 +286,10 @@ func (b *bucket) SignedURL(context.Context, string, *driver.SignedURLOptions) (s
 	return "", errUnsupported
 }
 
-// As implements driver.Bucket. Given a *diskspace.Crowded, it stores a function there that reports whether the server's
+// As implements driver.Bucket. Given a *diskspace.NearlyFullFunc, it stores a function there that reports whether the server's
 // disk was nearly full at the last listing.
 func (b *bucket) As(i any) bool {
-	crowded, ok := i.(*diskspace.Crowded)
+	crowded, ok := i.(*diskspace.NearlyFullFunc)
 	if ok {
 		*crowded = b.crowded.Load
 	}
@@ -297,7 +297,7 @@ func (b *bucket) As(i any) bool {
 }
 
 func (b *bucket) ErrorAs(error, any) bool                { return false }
-func (b *bucket) ErrorCode(err error) gcerrors.ErrorCode { return codeOf(err) }
+func (b *bucket) ErrorCode(err error) gcerrors.ErrorCode { return errorCode(err) }
 
 // Close does nothing, because the caller owns the connection.
 func (b *bucket) Close() error { return nil }

@@ -30,7 +30,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	goleak.VerifyTestMain(m)
 }
 
@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 func serve(t *testing.T, b *blob.Bucket) (*grpc.ClientConn, func()) {
 	lis := bufconn.Listen(1 << 20)
 	srv := rpc.NewServer(rpc.ServerConfig{Authorize: func(context.Context, string) error { return nil }})
-	storepb.RegisterStoreServer(srv, NewServer(b, Guards{}))
+	storepb.RegisterStoreServer(srv, NewServer(b, BlobAuthorizers{}))
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -224,8 +224,8 @@ func TestShortAnswer(t *testing.T) {
 	}{
 		{"no info", nil},
 		{"chunk first", []*storepb.GetReply{{Part: &storepb.GetReply_Chunk{Chunk: []byte("x")}}}},
-		{"too little", []*storepb.GetReply{{Part: &storepb.GetReply_Info{Info: info(10, time.Unix(1, 0))}}, {Part: &storepb.GetReply_Chunk{Chunk: []byte("x")}}}},
-		{"too much", []*storepb.GetReply{{Part: &storepb.GetReply_Info{Info: info(2, time.Unix(1, 0))}}, {Part: &storepb.GetReply_Chunk{Chunk: []byte("xyz")}}}},
+		{"too little", []*storepb.GetReply{{Part: &storepb.GetReply_Info{Info: newBlobInfo(10, time.Unix(1, 0))}}, {Part: &storepb.GetReply_Chunk{Chunk: []byte("x")}}}},
+		{"too much", []*storepb.GetReply{{Part: &storepb.GetReply_Info{Info: newBlobInfo(2, time.Unix(1, 0))}}, {Part: &storepb.GetReply_Chunk{Chunk: []byte("xyz")}}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			lis := bufconn.Listen(1 << 20)
@@ -288,7 +288,7 @@ func FuzzPut(f *testing.F) {
 			{Part: &storepb.PutRequest_Chunk{Chunk: one}}, {Part: &storepb.PutRequest_Chunk{Chunk: two}},
 			{Part: &storepb.PutRequest_Tail{Tail: &storepb.PutTail{Size: size, Xxh3: sum[:]}}},
 		}}
-		err := NewServer(mem, Guards{}).Put(stream)
+		err := NewServer(mem, BlobAuthorizers{}).Put(stream)
 		got, readErr := mem.ReadAll(context.Background(), "x")
 		if ok := right && size == int64(len(want)); ok != (err == nil) || ok != (readErr == nil) || ok && !bytes.Equal(got, want) {
 			t.Fatalf("put: %v; then %q, %v", err, got, readErr)
@@ -316,7 +316,7 @@ func (p *puts) Recv() (*storepb.PutRequest, error) {
 func (p *puts) RecvMsg(m any) error {
 	next, err := p.Recv()
 	if err == nil {
-		into := m.(*rpc.Held).Message
+		into := m.(*rpc.ZeroCopyIncoming).Message
 		proto.Reset(into)
 		proto.Merge(into, next)
 	}

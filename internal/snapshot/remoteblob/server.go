@@ -26,18 +26,18 @@ const maxPage = 1000
 type Server struct {
 	storepb.UnimplementedStoreServer
 	bucket *blob.Bucket
-	guards Guards
+	guards BlobAuthorizers
 }
 
-// Guards authorize access to individual blobs. Read guards reads, and Write guards writes and deletions; an error
+// BlobAuthorizers authorize access to individual blobs. Read guards reads, and Write guards writes and deletions; an error
 // denies the request. A nil function allows every caller that may call the RPC method.
-type Guards struct {
+type BlobAuthorizers struct {
 	Read, Write func(ctx context.Context, name string) error
 }
 
 // NewServer returns a service for b. Register it on a server from internal/rpc, which converts its errors to status
 // codes and authorizes callers.
-func NewServer(b *blob.Bucket, guards Guards) *Server {
+func NewServer(b *blob.Bucket, guards BlobAuthorizers) *Server {
 	allowAll := func(context.Context, string) error { return nil }
 	if guards.Read == nil {
 		guards.Read = allowAll
@@ -66,15 +66,15 @@ func (s *Server) Put(stream grpc.ClientStreamingServer[storepb.PutRequest, store
 	defer cancel()
 	w, err := s.bucket.NewWriter(ctx, head.GetName(), &blob.WriterOptions{ContentType: contentType, IfNotExist: head.GetCreateOnly()})
 	if err != nil {
-		return kindOf(head.GetName(), err)
+		return errorKind(head.GetName(), err)
 	}
 	if err := receive(stream, w); err != nil {
 		cancel()
 		_ = w.Close()
-		return kindOf(head.GetName(), err)
+		return errorKind(head.GetName(), err)
 	}
 	if err := w.Close(); err != nil {
-		return kindOf(head.GetName(), err)
+		return errorKind(head.GetName(), err)
 	}
 	return stream.SendAndClose(&storepb.PutReply{})
 }
@@ -85,7 +85,7 @@ func receive(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb.PutRe
 	var sum hash.Hash = xxh3.New128()
 	size := int64(0)
 	req := new(storepb.PutRequest)
-	in := rpc.Held{Message: req}
+	in := rpc.ZeroCopyIncoming{Message: req}
 	defer in.Free()
 	for {
 		if err := stream.RecvMsg(&in); err != nil {
@@ -131,17 +131,17 @@ func (s *Server) Get(req *storepb.GetRequest, stream grpc.ServerStreamingServer[
 	}
 	r, err := s.bucket.NewRangeReader(stream.Context(), req.GetName(), req.GetOffset(), max(-1, req.GetLength()), nil)
 	if err != nil {
-		return kindOf(req.GetName(), err)
+		return errorKind(req.GetName(), err)
 	}
 	defer r.Close()
-	if err := stream.Send(&storepb.GetReply{Part: &storepb.GetReply_Info{Info: info(r.Size(), r.ModTime())}}); err != nil {
+	if err := stream.Send(&storepb.GetReply{Part: &storepb.GetReply_Info{Info: newBlobInfo(r.Size(), r.ModTime())}}); err != nil {
 		return err
 	}
 	for {
 		buf := newChunk(r.Size())
 		n, err := io.ReadFull(r, *buf)
 		if n > 0 {
-			if err := stream.SendMsg(lent(&storepb.GetReply{Part: &storepb.GetReply_Chunk{Chunk: (*buf)[:n]}}, buf)); err != nil {
+			if err := stream.SendMsg(zeroCopyMessage(&storepb.GetReply{Part: &storepb.GetReply_Chunk{Chunk: (*buf)[:n]}}, buf)); err != nil {
 				return err
 			}
 		}
@@ -149,12 +149,12 @@ func (s *Server) Get(req *storepb.GetRequest, stream grpc.ServerStreamingServer[
 			return nil
 		}
 		if err != nil {
-			return kindOf(req.GetName(), err)
+			return errorKind(req.GetName(), err)
 		}
 	}
 }
 
-func info(size int64, modified time.Time) *storepb.Info {
+func newBlobInfo(size int64, modified time.Time) *storepb.Info {
 	return &storepb.Info{Size: size, ModTimeNs: modified.UnixNano()}
 }
 
@@ -170,13 +170,13 @@ func (s *Server) List(ctx context.Context, req *storepb.ListRequest) (*storepb.L
 	}
 	page, next, err := s.bucket.ListPage(ctx, token, size, &blob.ListOptions{Prefix: req.GetPrefix(), Delimiter: req.GetDelimiter()})
 	if err != nil {
-		return nil, kindOf(req.GetPrefix(), err)
+		return nil, errorKind(req.GetPrefix(), err)
 	}
 	reply := &storepb.ListReply{NextPageToken: next, Crowded: diskspace.IsCrowded(s.bucket)}
 	for _, o := range page {
 		object := &storepb.Object{Name: o.Key, IsFolder: o.IsDir}
 		if !o.IsDir {
-			object.Info = info(o.Size, o.ModTime)
+			object.Info = newBlobInfo(o.Size, o.ModTime)
 		}
 		reply.Objects = append(reply.Objects, object)
 	}
@@ -189,7 +189,7 @@ func (s *Server) Delete(ctx context.Context, req *storepb.DeleteRequest) (*store
 		return nil, err
 	}
 	if err := s.bucket.Delete(ctx, req.GetName()); err != nil {
-		return nil, kindOf(req.GetName(), err)
+		return nil, errorKind(req.GetName(), err)
 	}
 	return &storepb.DeleteReply{}, nil
 }
@@ -198,7 +198,7 @@ func (s *Server) Delete(ctx context.Context, req *storepb.DeleteRequest) (*store
 func (s *Server) Stat(ctx context.Context, req *storepb.StatRequest) (*storepb.Info, error) {
 	attrs, err := s.bucket.Attributes(ctx, req.GetName())
 	if err != nil {
-		return nil, kindOf(req.GetName(), err)
+		return nil, errorKind(req.GetName(), err)
 	}
-	return info(attrs.Size, attrs.ModTime), nil
+	return newBlobInfo(attrs.Size, attrs.ModTime), nil
 }

@@ -42,15 +42,15 @@ func Run(t *testing.T, opts Options, open func(t *testing.T) *blob.Bucket) {
 		name string
 		f    func(t *testing.T, b *blob.Bucket)
 	}{
-		{"ReadBack", readBack}, {"Ranges", func(t *testing.T, b *blob.Bucket) { ranges(t, b, !opts.NothingAtEnd) }}, {"Missing", s.missing}, {"CreateOnly", createOnly},
-		{"CreateOnlyRace", createOnlyRace}, {"Replace", replace}, {"Cancelled", cancelled},
-		{"List", s.listing}, {"ListPages", listPages}, {"Delete", s.deleting}, {"Copy", s.copying}, {"Model", model},
+		{"ReadBack", readBack}, {"Ranges", func(t *testing.T, b *blob.Bucket) { testRangeReads(t, b, !opts.NothingAtEnd) }}, {"Missing", s.testMissingBlob}, {"CreateOnly", createOnly},
+		{"CreateOnlyRace", createOnlyRace}, {"Replace", testReplace}, {"Cancelled", testCancelledWrite},
+		{"List", s.testList}, {"ListPages", listPages}, {"Delete", s.testDelete}, {"Copy", s.testCopy}, {"Model", testAgainstMap},
 	}
 	if !opts.AnyName {
 		tests = append(tests, struct {
 			name string
 			f    func(t *testing.T, b *blob.Bucket)
-		}{"Names", names})
+		}{"Names", testNames})
 	}
 	for _, c := range tests {
 		t.Run(c.name, func(t *testing.T) {
@@ -81,8 +81,8 @@ func wantCode(t testing.TB, err error, code gcerrors.ErrorCode) {
 	}
 }
 
-// data returns n bytes of test data that vary with their position.
-func data(n int) []byte {
+// sampleBytes returns n bytes of test data that vary with their position.
+func sampleBytes(n int) []byte {
 	b := make([]byte, n)
 	for i := range b {
 		b[i] = byte(i>>8) ^ byte(i*7)
@@ -93,10 +93,10 @@ func data(n int) []byte {
 func readBack(t *testing.T, b *blob.Bucket) {
 	for _, n := range []int{0, 1, 511, 512, 1 << 16, 3<<20 + 17} {
 		name := fmt.Sprintf("a/b/size-%d", n)
-		must(t, b.WriteAll(ctx, name, data(n), nil))
+		must(t, b.WriteAll(ctx, name, sampleBytes(n), nil))
 		got, err := b.ReadAll(ctx, name)
 		must(t, err)
-		if !bytes.Equal(got, data(n)) {
+		if !bytes.Equal(got, sampleBytes(n)) {
 			t.Fatalf("%d bytes came back as %d other ones", n, len(got))
 		}
 		attrs, err := b.Attributes(ctx, name)
@@ -107,8 +107,8 @@ func readBack(t *testing.T, b *blob.Bucket) {
 	}
 }
 
-func ranges(t *testing.T, b *blob.Bucket, atEnd bool) {
-	want := data(600_000)
+func testRangeReads(t *testing.T, b *blob.Bucket, atEnd bool) {
+	want := sampleBytes(600_000)
 	must(t, b.WriteAll(ctx, "r", want, nil))
 	for _, c := range []struct{ offset, length int64 }{{0, 0}, {0, 10}, {5, 1}, {300_000, 200_000}, {599_999, 5}, {600_000, -1}, {7, -1}, {600_000, 3}} {
 		if c.offset == int64(len(want)) && !atEnd {
@@ -132,7 +132,7 @@ func ranges(t *testing.T, b *blob.Bucket, atEnd bool) {
 	}
 }
 
-func (s suite) missing(t *testing.T, b *blob.Bucket) {
+func (s suite) testMissingBlob(t *testing.T, b *blob.Bucket) {
 	_, err := b.ReadAll(ctx, "no/such")
 	wantCode(t, err, gcerrors.NotFound)
 	_, err = b.Attributes(ctx, "no/such")
@@ -201,7 +201,7 @@ func createOnlyRace(t *testing.T, b *blob.Bucket) {
 	}
 }
 
-func replace(t *testing.T, b *blob.Bucket) {
+func testReplace(t *testing.T, b *blob.Bucket) {
 	must(t, b.WriteAll(ctx, "same", []byte("one"), nil))
 	must(t, b.WriteAll(ctx, "same", []byte("another"), nil))
 	got, err := b.ReadAll(ctx, "same")
@@ -211,12 +211,12 @@ func replace(t *testing.T, b *blob.Bucket) {
 	}
 }
 
-func cancelled(t *testing.T, b *blob.Bucket) {
+func testCancelledWrite(t *testing.T, b *blob.Bucket) {
 	for _, size := range []int{0, 10, 2 << 20} {
 		c, cancel := context.WithCancel(ctx)
 		w, err := b.NewWriter(c, "cancelled", &blob.WriterOptions{ContentType: "application/octet-stream"})
 		must(t, err)
-		_, err = w.Write(data(size))
+		_, err = w.Write(sampleBytes(size))
 		must(t, err)
 		cancel()
 		if err := w.Close(); !errors.Is(err, context.Canceled) && gcerrors.Code(err) != gcerrors.Canceled {
@@ -230,7 +230,7 @@ func cancelled(t *testing.T, b *blob.Bucket) {
 	}
 }
 
-func keys(t testing.TB, b *blob.Bucket, prefix, delimiter string) []string {
+func listKeys(t testing.TB, b *blob.Bucket, prefix, delimiter string) []string {
 	t.Helper()
 	out := []string{}
 	objects, listErr := b.List(&blob.ListOptions{Prefix: prefix, Delimiter: delimiter}).All(ctx)
@@ -244,7 +244,7 @@ func keys(t testing.TB, b *blob.Bucket, prefix, delimiter string) []string {
 	return out
 }
 
-func (s suite) listing(t *testing.T, b *blob.Bucket) {
+func (s suite) testList(t *testing.T, b *blob.Bucket) {
 	all := []string{"a-b/x", "a/b/c", "a/b/d", "a/e", "a0", "b/1", "b/2", "ba"}
 	for _, k := range all {
 		must(t, b.WriteAll(ctx, k, []byte(k), nil))
@@ -264,7 +264,7 @@ func (s suite) listing(t *testing.T, b *blob.Bucket) {
 		{"none/", "", []string{}},
 		{"a/e/", "", []string{}},
 	} {
-		got := keys(t, b, c.prefix, c.delimiter)
+		got := listKeys(t, b, c.prefix, c.delimiter)
 		if s.Tree {
 			// ignore the empty folder that the probe left behind when the store was opened
 			got = slices.DeleteFunc(got, func(key string) bool { return key == "probe/" })
@@ -305,25 +305,25 @@ func listPages(t *testing.T, b *blob.Bucket) {
 	}
 }
 
-func (s suite) deleting(t *testing.T, b *blob.Bucket) {
+func (s suite) testDelete(t *testing.T, b *blob.Bucket) {
 	must(t, b.WriteAll(ctx, "d/1/a", nil, nil))
 	must(t, b.WriteAll(ctx, "d/2/a", nil, nil))
 	must(t, b.Delete(ctx, "d/1/a"))
-	if got := keys(t, b, "d/", "/"); !slices.Equal(got, []string{"d/2/"}) && (!s.Tree || !slices.Equal(got, []string{"d/1/", "d/2/"})) {
+	if got := listKeys(t, b, "d/", "/"); !slices.Equal(got, []string{"d/2/"}) && (!s.Tree || !slices.Equal(got, []string{"d/1/", "d/2/"})) {
 		t.Errorf("after a delete the folders are %q", got)
 	}
 	must(t, b.WriteAll(ctx, "d/1/b", nil, nil))
-	if got := keys(t, b, "", ""); !slices.Equal(got, []string{"d/1/b", "d/2/a"}) {
+	if got := listKeys(t, b, "", ""); !slices.Equal(got, []string{"d/1/b", "d/2/a"}) {
 		t.Errorf("after a write into a folder that had become empty: %q", got)
 	}
 }
 
-func (s suite) copying(t *testing.T, b *blob.Bucket) {
-	must(t, b.WriteAll(ctx, "from", data(1000), nil))
+func (s suite) testCopy(t *testing.T, b *blob.Bucket) {
+	must(t, b.WriteAll(ctx, "from", sampleBytes(1000), nil))
 	must(t, b.Copy(ctx, "deep/to", "from", nil))
 	got, err := b.ReadAll(ctx, "deep/to")
 	must(t, err)
-	if !bytes.Equal(got, data(1000)) {
+	if !bytes.Equal(got, sampleBytes(1000)) {
 		t.Error("the copy differs")
 	}
 	if err := b.Copy(ctx, "x", "missing", nil); !s.Tree || err == nil {
@@ -331,7 +331,7 @@ func (s suite) copying(t *testing.T, b *blob.Bucket) {
 	}
 }
 
-func names(t *testing.T, b *blob.Bucket) {
+func testNames(t *testing.T, b *blob.Bucket) {
 	for _, bad := range []string{"..", "../x", "a/../../x", "a/..", "/etc/x", "a//b", "a/", ".", "./a", `a\b`, "C:x", "a\x00b", "a\nb",
 		"FORMAT", "LOCK", "format", ".tmp/1", strings.Repeat("n", 256)} {
 		wantCode(t, b.WriteAll(ctx, bad, []byte("x"), nil), gcerrors.InvalidArgument)
@@ -347,13 +347,13 @@ func names(t *testing.T, b *blob.Bucket) {
 		_, err := b.ReadAll(ctx, good)
 		must(t, err)
 	}
-	if got := keys(t, b, "../", ""); len(got) != 0 {
+	if got := listKeys(t, b, "../", ""); len(got) != 0 {
 		t.Errorf("list of ../ shows %q", got)
 	}
 }
 
-// model applies random operations to the store and to a map, and compares the results.
-func model(t *testing.T, b *blob.Bucket) {
+// testAgainstMap applies random operations to the store and to a map, and compares the results.
+func testAgainstMap(t *testing.T, b *blob.Bucket) {
 	trial := 0
 	rapid.Check(t, func(r *rapid.T) {
 		trial++
@@ -396,7 +396,7 @@ func model(t *testing.T, b *blob.Bucket) {
 			list = append(list, root+k)
 		}
 		slices.Sort(list)
-		if got := keys(t, b, root, ""); !slices.Equal(got, list) {
+		if got := listKeys(t, b, root, ""); !slices.Equal(got, list) {
 			r.Fatalf("listed %q, want %q", got, list)
 		}
 	})

@@ -29,11 +29,11 @@ type Sheet interface {
 
 // placeInSheet rewrites err so that it names the sheet and the cell. f describes the error, raw is the CSV record that
 // contains it, and line is the number of the record's first line.
-func placeInSheet(err *tidemill.InputError, s Sheet, f *fault, raw []byte, line int) {
+func placeInSheet(err *tidemill.InputError, s Sheet, f *recordError, raw []byte, line int) {
 	field, quoted := 1, false
 	for _, c := range raw[:min(f.at, len(raw))] {
 		quoted = quoted != (c == '"')
-		field += one(c == ',' && !quoted)
+		field += boolToInt(c == ',' && !quoted)
 	}
 	row, cell := s.Cell(line, field)
 	err.Place.Line, err.Place.Column, err.What = row, field, fmt.Sprintf("sheet %q, cell %s: %s", s.Name(), cell, err.What)

@@ -44,7 +44,7 @@ func newBatchBuilder(mem memory.Allocator, schema *arrow.Schema) *batchBuilder {
 		c.id = f.Type.ID()
 		if c.id != arrow.INT64 && c.id != arrow.TIMESTAMP && c.id != arrow.FLOAT64 && c.id != arrow.STRING {
 			c.other = array.NewBuilder(mem, f.Type)
-			c.add = adder(c.other)
+			c.add = cellAppender(c.other)
 		}
 	}
 	return b
@@ -59,19 +59,19 @@ func (b *batchBuilder) reserve(n int) {
 		case c.other != nil:
 			continue
 		case c.id == arrow.FLOAT64:
-			c.floats = extended(c.floats, n)
+			c.floats = zeroPadded(c.floats, n)
 		case c.id == arrow.STRING:
-			c.ends = extended(c.ends, n+1)
+			c.ends = zeroPadded(c.ends, n+1)
 			c.text = slices.Grow(c.text, max(0, c.lastBytes+c.lastBytes/8-len(c.text)))
 		default:
-			c.ints = extended(c.ints, n)
+			c.ints = zeroPadded(c.ints, n)
 		}
-		c.valid = extended(c.valid, (n+7)/8)
+		c.valid = zeroPadded(c.valid, (n+7)/8)
 	}
 }
 
-// extended returns a copy of s that is filled up with zeros to length n.
-func extended[T any](s []T, n int) []T {
+// zeroPadded returns a copy of s that is filled up with zeros to length n.
+func zeroPadded[T any](s []T, n int) []T {
 	out := make([]T, n)
 	copy(out, s)
 	return out

@@ -15,7 +15,7 @@ import (
 // cell holds one parsed value until it is appended to a builder. Its slices are valid until the next record is read.
 type cell struct {
 	null   bool
-	form   form // set by the caller of a parseFunc
+	form   literalKind // set by the caller of a parseFunc
 	i      int64
 	u      uint64
 	f      float64
@@ -26,11 +26,11 @@ type cell struct {
 	texts  [][]byte
 }
 
-// form tells whether the format marks a value as a number or as a string, as JSON does.
-type form uint8
+// literalKind tells whether the format marks a value as a number or as a string, as JSON does.
+type literalKind uint8
 
 const (
-	unmarkedValue form = iota
+	unmarkedValue literalKind = iota
 	bareValue
 	quotedValue
 )
@@ -43,11 +43,11 @@ func (c *cell) reset() {
 // parseFunc parses the text of one non-null value into c. It returns a description of the problem, or "" on success.
 type parseFunc func(text []byte, c *cell) string
 
-// str returns b as a string without copying. It is only for parsers that do not retain the string.
-func str(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+// unsafeString returns b as a string without copying. It is only for parsers that do not retain the string.
+func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// clip quotes a value for an error message, and truncates it if it is long.
-func clip(b []byte) string {
+// quoteTruncated quotes a value for an error message, and truncates it if it is long.
+func quoteTruncated(b []byte) string {
 	const most = 40
 	if len(b) > most {
 		return strconv.Quote(string(b[:most])) + "…"
@@ -55,9 +55,9 @@ func clip(b []byte) string {
 	return strconv.Quote(string(b))
 }
 
-// numeric reports whether b has only the characters of a decimal number. The check is needed because Go's parser also
+// hasOnlyNumberChars reports whether b has only the characters of a decimal number. The check is needed because Go's parser also
 // accepts hexadecimal, underscores, NaN and infinities.
-func numeric(b []byte) bool {
+func hasOnlyNumberChars(b []byte) bool {
 	for _, c := range b {
 		switch {
 		case c >= '0' && c <= '9', c == '.', c == '-', c == '+', c == 'e', c == 'E':
@@ -74,17 +74,17 @@ func noValue(b []byte) bool {
 	if len(b) >= 10 && string(b[:10]) == "0000-00-00" { // MySQL's zero date
 		return true
 	}
-	switch lower(b) {
+	switch lowerShortWord(b) {
 	case "na", "n/a", "#n/a", "nan", "-nan", "null", "none", "nil", `\n`, "?", "-", "--", ".", "nat", "<na>", "(null)", "#n/a n/a":
 		return true
 	}
 	return false
 }
 
-// Missing reports whether b is a word for a missing value in a column of type t, which is not text. An infinite time, as
+// IsMissingValue reports whether b is a word for a missing value in a column of type t, which is not text. An infinite time, as
 // PostgreSQL writes it, is missing too.
-func Missing(t arrow.DataType, b []byte) bool {
-	return noValue(b) || (t.ID() == arrow.TIMESTAMP || t.ID() == arrow.DATE32) && Infinite(b)
+func IsMissingValue(t arrow.DataType, b []byte) bool {
+	return noValue(b) || (t.ID() == arrow.TIMESTAMP || t.ID() == arrow.DATE32) && IsInfinity(b)
 }
 
 // decimalComma reports whether b is a number with a decimal comma, such as 12,5.
@@ -93,7 +93,7 @@ func decimalComma(b []byte) bool {
 	return ok && bytes.IndexByte(b, ',') >= 0
 }
 
-func lower(b []byte) string {
+func lowerShortWord(b []byte) string {
 	var out [9]byte
 	if len(b) > len(out) {
 		return ""
@@ -107,55 +107,55 @@ func lower(b []byte) string {
 	return string(out[:len(b)])
 }
 
-// normalize converts a formatted number, such as $1,234.50, to the plain form that strconv parses. It reports whether b
+// normalizeNumber converts a formatted number, such as $1,234.50, to the plain form that strconv parses. It reports whether b
 // is such a number.
-func (r reading) normalize(b []byte, buf *[64]byte) ([]byte, bool) {
+func (r parseSettings) normalizeNumber(b []byte, buf *[64]byte) ([]byte, bool) {
 	out, _, ok := plainNumber(buf[:0], b, r.mark)
 	return out, ok
 }
 
-// alters describes how a numeric column would alter a value that may be a code. It returns "" if the value is a number,
+// describeNumericLoss describes how a numeric column would alter a value that may be a code. It returns "" if the value is a number,
 // or if the column's type was declared.
-func (r reading) alters(b []byte, c *cell) string {
+func (r parseSettings) describeNumericLoss(b []byte, c *cell) string {
 	switch {
 	case !r.lossless || c.form == bareValue || len(b) < 2:
 		return ""
 	case (b[0] == '0' || b[0] == '+') && codeLike(b):
-		return fmt.Sprintf("%s would lose its leading zero or plus as a number", clip(b))
-	case !r.widened && (c.form != quotedValue || numeric(b)):
+		return fmt.Sprintf("%s would lose its leading zero or plus as a number", quoteTruncated(b))
+	case !r.widened && (c.form != quotedValue || hasOnlyNumberChars(b)):
 		return ""
 	}
 	var buf [64]byte
 	_, fig, ok := plainNumber(buf[:0], b, r.mark)
 	if ok && (fig.power && r.widened || fig.spaced && c.form == quotedValue && !fig.money) {
-		return fmt.Sprintf("%s may be a code, which would be altered as a number", clip(b))
+		return fmt.Sprintf("%s may be a code, which would be altered as a number", quoteTruncated(b))
 	}
 	return ""
 }
 
-func parseInt(bits int, r reading) parseFunc {
+func parseInt(bits int, r parseSettings) parseFunc {
 	return func(b []byte, c *cell) string {
 		if v, ok := quickInt(b); ok && bits == 64 {
 			c.i = v
 			return ""
 		}
-		if what := r.alters(b, c); what != "" {
+		if what := r.describeNumericLoss(b, c); what != "" {
 			return what
 		}
-		v, err := strconv.ParseInt(str(b), 10, bits)
+		v, err := strconv.ParseInt(unsafeString(b), 10, bits)
 		if err != nil && !errors.Is(err, strconv.ErrRange) {
 			var buf [64]byte
-			if p, ok := r.normalize(b, &buf); ok {
+			if p, ok := r.normalizeNumber(b, &buf); ok {
 				if whole, fraction, _ := bytes.Cut(p, []byte{'.'}); len(bytes.TrimRight(fraction, "0")) == 0 {
-					v, err = strconv.ParseInt(str(whole), 10, bits)
+					v, err = strconv.ParseInt(unsafeString(whole), 10, bits)
 				}
 			}
 		}
 		if err != nil {
 			if errors.Is(err, strconv.ErrRange) {
-				return fmt.Sprintf("%s does not fit into %d bits", clip(b), bits)
+				return fmt.Sprintf("%s does not fit into %d bits", quoteTruncated(b), bits)
 			}
-			return fmt.Sprintf("whole number expected, found %s", clip(b))
+			return fmt.Sprintf("whole number expected, found %s", quoteTruncated(b))
 		}
 		c.i = v
 		return ""
@@ -164,21 +164,21 @@ func parseInt(bits int, r reading) parseFunc {
 
 func parseUint(bits int) parseFunc {
 	return func(b []byte, c *cell) string {
-		v, err := strconv.ParseUint(str(b), 10, bits)
+		v, err := strconv.ParseUint(unsafeString(b), 10, bits)
 		if err != nil {
 			if errors.Is(err, strconv.ErrRange) {
-				return fmt.Sprintf("%s does not fit into %d bits", clip(b), bits)
+				return fmt.Sprintf("%s does not fit into %d bits", quoteTruncated(b), bits)
 			}
-			return fmt.Sprintf("non-negative whole number expected, found %s", clip(b))
+			return fmt.Sprintf("non-negative whole number expected, found %s", quoteTruncated(b))
 		}
 		c.u = v
 		return ""
 	}
 }
 
-func parseFloat(bits int, r reading) parseFunc {
+func parseFloat(bits int, r parseSettings) parseFunc {
 	return func(b []byte, c *cell) string {
-		if what := r.alters(b, c); what != "" {
+		if what := r.describeNumericLoss(b, c); what != "" {
 			return what
 		}
 		if bits == 64 && r.mark != ',' {
@@ -188,30 +188,30 @@ func parseFloat(bits int, r reading) parseFunc {
 			}
 		}
 		text := b
-		if !numeric(b) || r.mark == ',' && bytes.IndexByte(b, '.') >= 0 {
+		if !hasOnlyNumberChars(b) || r.mark == ',' && bytes.IndexByte(b, '.') >= 0 {
 			var buf [64]byte
 			var ok bool
-			if text, ok = r.normalize(b, &buf); !ok {
-				return fmt.Sprintf("number expected, found %s", clip(b))
+			if text, ok = r.normalizeNumber(b, &buf); !ok {
+				return fmt.Sprintf("number expected, found %s", quoteTruncated(b))
 			}
 		}
-		v, err := strconv.ParseFloat(str(text), bits)
+		v, err := strconv.ParseFloat(unsafeString(text), bits)
 		// a value such as 12.5- has only the characters of a number, but must be normalized before it parses
 		if err != nil && !errors.Is(err, strconv.ErrRange) {
 			var buf [64]byte
-			if p, ok := r.normalize(b, &buf); ok {
+			if p, ok := r.normalizeNumber(b, &buf); ok {
 				text = p
-				v, err = strconv.ParseFloat(str(text), bits)
+				v, err = strconv.ParseFloat(unsafeString(text), bits)
 			}
 		}
 		if err != nil {
 			if errors.Is(err, strconv.ErrRange) {
-				return fmt.Sprintf("%s is too large for %d bits", clip(b), bits)
+				return fmt.Sprintf("%s is too large for %d bits", quoteTruncated(b), bits)
 			}
-			return fmt.Sprintf("number expected, found %s", clip(b))
+			return fmt.Sprintf("number expected, found %s", quoteTruncated(b))
 		}
-		if r.lossless && !exact(text, v) {
-			return fmt.Sprintf("%s would lose digits as a number with a fraction", clip(b))
+		if r.lossless && !preservesDigits(text, v) {
+			return fmt.Sprintf("%s would lose digits as a number with a fraction", quoteTruncated(b))
 		}
 		c.f = v
 		return ""
@@ -219,13 +219,13 @@ func parseFloat(bits int, r reading) parseFunc {
 }
 
 func parseBool(b []byte, c *cell) string {
-	switch lower(b) {
+	switch lowerShortWord(b) {
 	case "true", "1":
 		c.i = 1
 	case "false", "0":
 		c.i = 0
 	default:
-		return fmt.Sprintf("true or false expected, found %s", clip(b))
+		return fmt.Sprintf("true or false expected, found %s", quoteTruncated(b))
 	}
 	return ""
 }
@@ -235,34 +235,34 @@ func parseText(b []byte, c *cell) string {
 	return ""
 }
 
-func parseTimestamp(unit arrow.TimeUnit, order Order) parseFunc {
+func parseTimestamp(unit arrow.TimeUnit, order DateOrder) parseFunc {
 	per := perSecond(unit)
 	return func(b []byte, c *cell) string {
-		if s, ok := quickMoment(b); ok && per > 0 {
+		if s, ok := quickTimestamp(b); ok && per > 0 {
 			c.i = s * per
 			return ""
 		}
 		t, ok := parseMoment(b, order)
 		if !ok {
-			return fmt.Sprintf("time as in 2006-01-02T15:04:05Z expected, found %s", clip(b))
+			return fmt.Sprintf("time as in 2006-01-02T15:04:05Z expected, found %s", quoteTruncated(b))
 		}
 		ts, err := arrow.TimestampFromTime(t, unit)
 		if err != nil {
-			return fmt.Sprintf("time %s does not fit", clip(b))
+			return fmt.Sprintf("time %s does not fit", quoteTruncated(b))
 		}
 		c.i = int64(ts)
 		return ""
 	}
 }
 
-func parseDate(r reading) parseFunc {
+func parseDate(r parseSettings) parseFunc {
 	return func(b []byte, c *cell) string {
 		t, ok := parseMoment(b, r.order)
 		if !ok {
-			return fmt.Sprintf("date as in 2006-01-02 expected, found %s", clip(b))
+			return fmt.Sprintf("date as in 2006-01-02 expected, found %s", quoteTruncated(b))
 		}
 		if r.lossless && !t.Equal(t.Truncate(24*time.Hour)) {
-			return fmt.Sprintf("%s would lose its time of day as a date", clip(b))
+			return fmt.Sprintf("%s would lose its time of day as a date", quoteTruncated(b))
 		}
 		c.i = int64(arrow.Date32FromTime(t))
 		return ""
@@ -273,7 +273,7 @@ func parseNoList([]byte, *cell) string { return "list expected" }
 
 // parserOf returns the function that parses text as type t, or nil if t is not supported. The parser for a list type
 // always fails, because formats with lists fill those cells themselves.
-func parserOf(t arrow.DataType, r reading) parseFunc {
+func parserOf(t arrow.DataType, r parseSettings) parseFunc {
 	if r.exact {
 		return exactParser(t, r)
 	}
@@ -307,8 +307,8 @@ func parserOf(t arrow.DataType, r reading) parseFunc {
 	return nil
 }
 
-// adder returns a function that appends a cell to b. b's type must be one that parserOf supports.
-func adder(b array.Builder) func(*cell) {
+// cellAppender returns a function that appends a cell to b. b's type must be one that parserOf supports.
+func cellAppender(b array.Builder) func(*cell) {
 	var add func(*cell)
 	switch b := b.(type) {
 	case *array.Int8Builder:

@@ -117,8 +117,8 @@ func (p *codePage) decode(word []byte) string {
 func (p *codePage) rankSum(words [][]byte, letters string) (sum int, ok bool) {
 	all, odd := 0, 0
 	for _, w := range words {
-		n, at := p.count(w, letters)
-		all, sum, odd = all+n, sum+at, odd+one(n == 0)
+		n, at := p.countRankedLetters(w, letters)
+		all, sum, odd = all+n, sum+at, odd+boolToInt(n == 0)
 	}
 	if all < 3 || 20*odd > len(words) {
 		return 0, false
@@ -126,9 +126,9 @@ func (p *codePage) rankSum(words [][]byte, letters string) (sum int, ok bool) {
 	return sum, !p.nonLatin || sum <= 13*all
 }
 
-// count returns the number of non-ASCII letters in a word and the sum of their frequency ranks. Both are 0 if the word
+// countRankedLetters returns the number of non-ASCII letters in a word and the sum of their frequency ranks. Both are 0 if the word
 // does not fit the language.
-func (p *codePage) count(word []byte, letters string) (all, places int) {
+func (p *codePage) countRankedLetters(word []byte, letters string) (all, places int) {
 	text := []rune(p.decode(word))
 	for i, r := range text {
 		small := unicode.ToLower(r)
@@ -168,10 +168,10 @@ func eastAsian(words [][]byte) []codePage {
 				return 0, 0
 			}
 			for _, r := range text {
-				latin += one(r < 0x80 && unicode.IsLetter(r))
+				latin += boolToInt(r < 0x80 && unicode.IsLetter(r))
 				if r >= 0x80 {
 					all++
-					hits += one(is(r))
+					hits += boolToInt(is(r))
 					seen[r] = true
 				}
 			}

@@ -6,16 +6,16 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Describe returns the Decision by which rs reads its file. For formats that store types, Samples is empty; the caller
+// DetectionOf returns the Detection by which rs reads its file. For formats that store types, Samples is empty; the caller
 // can take samples from the typed rows.
-func Describe(rs Rows) Decision {
+func DetectionOf(rs Rows) Detection {
 	switch t := rs.(type) {
 	case *textRows:
 		return *t.decision
 	case *batchRows:
-		return Decision{Format: t.format, Columns: columnsOf(t.schema), Warnings: t.warnings}
+		return Detection{Format: t.format, Columns: columnsOf(t.schema), Warnings: t.warnings}
 	}
-	return Decision{Columns: columnsOf(rs.Schema())}
+	return Detection{Columns: columnsOf(rs.Schema())}
 }
 
 func columnsOf(schema *arrow.Schema) []Column {

@@ -29,8 +29,8 @@ type Dialect struct {
 	Until int `json:"until,omitempty"`
 }
 
-// record holds the properties of a CSV record that dialect detection uses.
-type record struct {
+// sampledRecord holds the properties of a CSV record that dialect detection uses.
+type sampledRecord struct {
 	line    int // number of the line in which the record begins
 	fields  []string
 	filled  int  // number of fields that are not blank
@@ -44,33 +44,33 @@ type record struct {
 // surveyed is the maximum number of records that dialect detection examines.
 const surveyed = 300
 
-// survey splits the beginning of text into records, using dialect d. If the text is only a part of the file, its last
+// sampleRecords splits the beginning of text into records, using dialect d. If the text is only a part of the file, its last
 // record is omitted.
-func survey(text []byte, whole bool, d Dialect, maxLine int) []record {
+func sampleRecords(text []byte, whole bool, d Dialect, maxLine int) []sampledRecord {
 	s := &csvScanner{l: linesOf(text, maxLine), comma: d.Separator, quotes: d.Quotes, backslash: d.Backslash, spaces: d.Spaces}
 	for range d.Skip {
 		if _, err := s.l.next(); err != nil && !errors.Is(err, errTooLong) {
 			return nil
 		}
 	}
-	var out []record
+	var out []sampledRecord
 	next := s.l.line + 1
 	for len(out) < surveyed {
 		err := s.scan()
-		var f *fault
+		var f *recordError
 		if err != nil && !errors.As(err, &f) {
 			if !whole && err == io.EOF && len(out) > 1 {
 				out = out[:len(out)-1]
 			}
 			return out
 		}
-		r := record{line: s.line, bad: f != nil, gap: s.line > next, comment: len(s.raw) > 0 && s.raw[0] == '#'}
+		r := sampledRecord{line: s.line, bad: f != nil, gap: s.line > next, comment: len(s.raw) > 0 && s.raw[0] == '#'}
 		for i, field := range s.fields {
 			r.fields = append(r.fields, string(field))
-			r.filled += one(len(bytes.TrimSpace(field)) > 0)
+			r.filled += boolToInt(len(bytes.TrimSpace(field)) > 0)
 			if i > 0 && len(field) > 0 && f == nil {
 				r.after++
-				r.spaced += one(s.raw[s.starts[i]] == ' ')
+				r.spaced += boolToInt(s.raw[s.starts[i]] == ' ')
 			}
 		}
 		next = s.line + 1 + bytes.Count(s.raw, []byte{'\n'})
@@ -79,16 +79,16 @@ func survey(text []byte, whole bool, d Dialect, maxLine int) []record {
 	return out
 }
 
-// A fit describes how well a CSV dialect parses a text.
-type fit struct {
+// A dialectFit describes how well a CSV dialect parses a text.
+type dialectFit struct {
 	d     Dialect
-	recs  []record
+	recs  []sampledRecord
 	width int // number of fields in the table
 	even  int // share of the records that have that many fields, in thousandths
 	top   int // index of the record that is the header or the first row
 }
 
-func (f fit) better(than fit) bool {
+func (f dialectFit) better(than dialectFit) bool {
 	const good = 900 // threshold in thousandths, which tolerates a few malformed rows
 	if a, b := f.even >= good && f.width > 1, than.even >= good && than.width > 1; a != b {
 		return a
@@ -102,8 +102,8 @@ func (f fit) better(than fit) bool {
 	return f.width > 1 && f.even > than.even+50
 }
 
-func measure(text []byte, whole bool, d Dialect, maxLine int) fit {
-	f := fit{d: d, recs: survey(text, whole, d, maxLine), width: 1}
+func measureDialectFit(text []byte, whole bool, d Dialect, maxLine int) dialectFit {
+	f := dialectFit{d: d, recs: sampleRecords(text, whole, d, maxLine), width: 1}
 	counts := map[int]int{}
 	for _, r := range f.recs {
 		if r.filled > 0 {
@@ -116,7 +116,7 @@ func measure(text []byte, whole bool, d Dialect, maxLine int) fit {
 			most, f.width = counts[n], n
 		}
 	}
-	f.top = f.head()
+	f.top = f.firstTableRecord()
 	if len(f.recs) == 0 {
 		return f
 	}
@@ -127,7 +127,7 @@ func measure(text []byte, whole bool, d Dialect, maxLine int) fit {
 			continue
 		}
 		all++
-		even += one(!r.bad && len(r.fields) >= f.width && r.width() <= f.width)
+		even += boolToInt(!r.bad && len(r.fields) >= f.width && r.width() <= f.width)
 	}
 	if all > 0 {
 		f.even = 1000 * even / all
@@ -136,7 +136,7 @@ func measure(text []byte, whole bool, d Dialect, maxLine int) fit {
 }
 
 // width returns the number of fields, not counting the empty ones that trailing separators produce.
-func (r record) width() int {
+func (r sampledRecord) width() int {
 	for n := len(r.fields); n > 0; n-- {
 		if strings.TrimSpace(r.fields[n-1]) != "" {
 			return n
@@ -145,13 +145,13 @@ func (r record) width() int {
 	return len(r.fields)
 }
 
-// head returns the index of the record that is the header or the first row. It skips comments, a title, or a block of
+// firstTableRecord returns the index of the record that is the header or the first row. It skips comments, a title, or a block of
 // lines that ends with a blank line.
-func (f *fit) head() int {
+func (f *dialectFit) firstTableRecord() int {
 	if f.width < 2 {
 		for i, r := range f.recs { // skip comments above a single column
 			if !r.comment {
-				if i > 0 && valueLike(first(r)) && !strings.HasPrefix(first(f.recs[i-1]), "# ") {
+				if i > 0 && valueLike(firstField(r)) && !strings.HasPrefix(firstField(f.recs[i-1]), "# ") {
 					return i - 1 // a line such as #id is a column name, not a comment
 				}
 				return i
@@ -165,11 +165,11 @@ func (f *fit) head() int {
 			break
 		}
 		switch {
-		case r.filled == 0 || r.comment && (len(r.fields) != f.width || f.headerAt(i+1)) || r.filled == 1 && first(r) != "":
+		case r.filled == 0 || r.comment && (len(r.fields) != f.width || f.headerAt(i+1)) || r.filled == 1 && firstField(r) != "":
 			continue // a blank line, a comment or a title; it is skipped only if a header follows
 		case i+1 < len(f.recs) && r.filled < f.width && len(r.fields) != f.width && f.blankFollows(i):
 			continue
-		case f.groups(i):
+		case f.isGroupHeader(i):
 			continue
 		}
 		top = i
@@ -192,16 +192,16 @@ func (f *fit) head() int {
 }
 
 // mostlyValues reports whether at least half of record i's fields are numbers, times or booleans.
-func (f *fit) mostlyValues(i int) bool {
+func (f *dialectFit) mostlyValues(i int) bool {
 	n := 0
 	for _, cell := range f.recs[i].fields {
-		n += one(valueLike(cell))
+		n += boolToInt(valueLike(cell))
 	}
 	return 2*n >= len(f.recs[i].fields)
 }
 
-// groups reports whether record i names groups of columns, and the next record names the columns themselves.
-func (f *fit) groups(i int) bool {
+// isGroupHeader reports whether record i names groups of columns, and the next record names the columns themselves.
+func (f *dialectFit) isGroupHeader(i int) bool {
 	if i+2 >= len(f.recs) || f.recs[i].filled == f.width || f.recs[i+1].filled != f.width || !f.headerAt(i+1) {
 		return false
 	}
@@ -215,7 +215,7 @@ func (f *fit) groups(i int) bool {
 
 // headerAt reports whether the first non-comment record from index i on is a header. It is if it has text in a column
 // where the next record has a number, time or boolean.
-func (f *fit) headerAt(i int) bool {
+func (f *dialectFit) headerAt(i int) bool {
 	var head []string
 	for _, r := range f.recs[i:] {
 		switch {
@@ -235,7 +235,7 @@ func (f *fit) headerAt(i int) bool {
 }
 
 // blankFollows reports whether a blank line or an empty record occurs shortly after record i, before the table begins.
-func (f *fit) blankFollows(i int) bool {
+func (f *dialectFit) blankFollows(i int) bool {
 	for k := i + 1; k < len(f.recs) && k < i+20; k++ {
 		if len(f.recs[k].fields) == f.width && f.recs[k].filled > 1 && !f.recs[k].gap {
 			return false
@@ -247,7 +247,7 @@ func (f *fit) blankFollows(i int) bool {
 	return false
 }
 
-func first(r record) string {
+func firstField(r sampledRecord) string {
 	if len(r.fields) == 0 {
 		return ""
 	}
@@ -256,8 +256,8 @@ func first(r record) string {
 
 // valueLike reports whether cell is a number, a time or a boolean. Headers contain none of these.
 func valueLike(cell string) bool {
-	var e evidence
-	e.text(bytes.TrimSpace([]byte(cell)))
+	var e typeEvidence
+	e.addText(bytes.TrimSpace([]byte(cell)))
 	return e.numbers+e.times+e.bools > 0
 }
 
@@ -266,7 +266,7 @@ const separators = ",;\t|"
 
 // chooseDialect returns the dialect that parses text best. It prefers a separator that gives the header and the rows
 // the same number of fields, and among those the one with the most fields.
-func chooseDialect(text []byte, whole bool, format Format, maxLine int) fit {
+func chooseDialect(text []byte, whole bool, format Format, maxLine int) dialectFit {
 	standard := Dialect{Separator: ',', Quotes: true}
 	if format == TSV {
 		standard = Dialect{Separator: '\t'}
@@ -274,76 +274,76 @@ func chooseDialect(text []byte, whole bool, format Format, maxLine int) fit {
 	line, _, _ := bytes.Cut(text, []byte{'\n'})
 	if line = bytes.Trim(line, "\"\r"); len(line) == 5 && strings.EqualFold(string(line[:4]), "sep=") {
 		declared := Dialect{Separator: line[4], Quotes: true, Skip: 1} // Excel's sep= line names the separator
-		return refine(text, whole, measure(text, whole, declared, maxLine), maxLine)
+		return refineDialect(text, whole, measureDialectFit(text, whole, declared, maxLine), maxLine)
 	}
-	best := measure(text, whole, standard, maxLine)
+	best := measureDialectFit(text, whole, standard, maxLine)
 	for _, sep := range []byte(separators) {
 		if sep == standard.Separator {
 			continue
 		}
-		if f := measure(text, whole, Dialect{Separator: sep, Quotes: true}, maxLine); f.better(best) {
+		if f := measureDialectFit(text, whole, Dialect{Separator: sep, Quotes: true}, maxLine); f.better(best) {
 			best = f
 		}
 	}
 	if best.width > 1 {
-		return refine(text, whole, best, maxLine)
+		return refineDialect(text, whole, best, maxLine)
 	}
 	// Try space-aligned columns, as some databases print them.
-	if f := measure(text, whole, Dialect{Separator: ' '}, maxLine); f.even == 1000 && f.width > 2 && len(f.recs) > f.top+1 && f.headerAt(f.top) && (bytes.Contains(text, []byte("  ")) || f.mostlyValues(f.top+1)) {
+	if f := measureDialectFit(text, whole, Dialect{Separator: ' '}, maxLine); f.even == 1000 && f.width > 2 && len(f.recs) > f.top+1 && f.headerAt(f.top) && (bytes.Contains(text, []byte("  ")) || f.mostlyValues(f.top+1)) {
 		return f
 	}
 	for _, sep := range []byte(separators) {
-		if f := measure(text, whole, Dialect{Separator: sep, Quotes: best.d.Quotes}, maxLine); f.padded() {
-			return refine(text, whole, f, maxLine)
+		if f := measureDialectFit(text, whole, Dialect{Separator: sep, Quotes: best.d.Quotes}, maxLine); f.isPaddedSingleColumn() {
+			return refineDialect(text, whole, f, maxLine)
 		}
 	}
 	for _, r := range best.recs {
 		if len(r.fields) > 1 { // the file has one column whose values contain the separator, so use no separator
-			best = measure(text, whole, Dialect{Quotes: best.d.Quotes}, maxLine)
+			best = measureDialectFit(text, whole, Dialect{Quotes: best.d.Quotes}, maxLine)
 			break
 		}
 	}
-	return refine(text, whole, best, maxLine)
+	return refineDialect(text, whole, best, maxLine)
 }
 
-// padded reports whether the text has one column, followed in every record by the same number of empty fields. Spreadsheets export
+// isPaddedSingleColumn reports whether the text has one column, followed in every record by the same number of empty fields. Spreadsheets export
 // unused columns that way.
-func (f *fit) padded() bool {
-	return len(f.recs) > 1 && len(f.recs[0].fields) > 1 && !slices.ContainsFunc(f.recs, func(r record) bool {
+func (f *dialectFit) isPaddedSingleColumn() bool {
+	return len(f.recs) > 1 && len(f.recs[0].fields) > 1 && !slices.ContainsFunc(f.recs, func(r sampledRecord) bool {
 		return r.bad || len(r.fields) != len(f.recs[0].fields) || r.filled > 0 && r.width() > 1
 	})
 }
 
-// refine detects the remaining options for the chosen separator: quotes in a TSV file, spaces after separators, and
+// refineDialect detects the remaining options for the chosen separator: quotes in a TSV file, spaces after separators, and
 // backslashes before quotes.
-func refine(text []byte, whole bool, f fit, maxLine int) fit {
+func refineDialect(text []byte, whole bool, f dialectFit, maxLine int) dialectFit {
 	if !f.d.Quotes && bytes.IndexByte(text, '"') >= 0 {
 		d := f.d
 		d.Quotes = true
 		// Enable quotes only if all of them are balanced, and they either improve the fit or enclose whole fields.
-		if g := measure(text, whole, d, maxLine); !anyBad(g.recs) && (g.even > f.even || g.even == f.even && quoted(f.recs)) {
+		if g := measureDialectFit(text, whole, d, maxLine); !anyBad(g.recs) && (g.even > f.even || g.even == f.even && hasQuotedFields(f.recs)) {
 			f = g
 		}
 	}
-	if f.width > 1 && spaced(f.recs[f.top:]) {
+	if f.width > 1 && hasSpacedSeparators(f.recs[f.top:]) {
 		d := f.d
 		d.Spaces = true
-		f = measure(text, whole, d, maxLine)
+		f = measureDialectFit(text, whole, d, maxLine)
 	}
 	if f.d.Quotes && anyBad(f.recs) && bytes.Contains(text, []byte(`\"`)) {
 		d := f.d
 		d.Backslash = true
-		if g := measure(text, whole, d, maxLine); g.even > f.even {
+		if g := measureDialectFit(text, whole, d, maxLine); g.even > f.even {
 			f = g
 		}
 	}
-	f.d.Short = f.width > 2 && f.short()
+	f.d.Short = f.width > 2 && f.hasShortRows()
 	return f
 }
 
-// short reports whether rows regularly omit their trailing fields. It returns false if two adjacent short rows add up
+// hasShortRows reports whether rows regularly omit their trailing fields. It returns false if two adjacent short rows add up
 // to one full row, which indicates a line break inside a field.
-func (f *fit) short() bool {
+func (f *dialectFit) hasShortRows() bool {
 	all, short, before := 0, 0, 0
 	for _, r := range f.recs[f.top:] {
 		n := len(r.fields)
@@ -362,12 +362,12 @@ func (f *fit) short() bool {
 	return short > 1 && 20*short >= all
 }
 
-func anyBad(recs []record) bool {
-	return slices.ContainsFunc(recs, func(r record) bool { return r.bad })
+func anyBad(recs []sampledRecord) bool {
+	return slices.ContainsFunc(recs, func(r sampledRecord) bool { return r.bad })
 }
 
-// quoted reports whether some field is enclosed in quotes, and no field has an opening quote without a closing one.
-func quoted(recs []record) bool {
+// hasQuotedFields reports whether some field is enclosed in quotes, and no field has an opening quote without a closing one.
+func hasQuotedFields(recs []sampledRecord) bool {
 	some := false
 	for _, r := range recs {
 		for _, s := range r.fields {
@@ -383,8 +383,8 @@ func quoted(recs []record) bool {
 	return some
 }
 
-// spaced reports whether every separator is followed by a space.
-func spaced(recs []record) bool {
+// hasSpacedSeparators reports whether every separator is followed by a space.
+func hasSpacedSeparators(recs []sampledRecord) bool {
 	apart, after := 0, 0
 	for _, r := range recs {
 		apart, after = apart+r.spaced, after+r.after

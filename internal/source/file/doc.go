@@ -2,7 +2,7 @@
 // Parquet files and Excel workbooks if the program supplies those readers. Files may be compressed with gzip, zstd or
 // zip.
 //
-// OpenRows streams one file as record batches. It parses a regular text file on all cores (blocks.go). With a Spool,
+// OpenRows streams one file as record batches. It parses a regular text file on all cores (parallel_parse.go). With a Spool,
 // several passes over a file parse it only once.
 //
 // Invariant: a row is either read as written or reported as bad, with its file, line and column. If no schema is given,

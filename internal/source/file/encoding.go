@@ -31,7 +31,7 @@ func chooseCharset(sample []byte, named string) (charset, error) {
 	zeros := func(at int) int {
 		n := 0
 		for i := at; i < min(len(sample), 2000); i += 2 {
-			n += one(sample[i] == 0)
+			n += boolToInt(sample[i] == 0)
 		}
 		return n
 	}
@@ -52,7 +52,7 @@ func chooseCharset(sample []byte, named string) (charset, error) {
 		c.name, c.enc = "utf-16le", unicode.UTF16(unicode.LittleEndian, unicode.UseBOM)
 	case bytes.HasPrefix(sample, []byte("\xFE\xFF")), len(sample) > 7 && zeros(0) > half*3/4 && zeros(1) == 0:
 		c.name, c.enc = "utf-16be", unicode.UTF16(unicode.BigEndian, unicode.UseBOM)
-	case !mostlyUTF8(sample) && western(sample):
+	case !mostlyUTF8(sample) && looksLikeWindows1252(sample):
 		c.name, c.enc, c.sure = "windows-1252", charmap.Windows1252, false
 	case !mostlyUTF8(sample):
 		pages := codePages(sample)
@@ -125,10 +125,10 @@ func mostlyUTF8(b []byte) bool {
 	return bad == 0 || good > bad
 }
 
-// western reports whether b is plausible Western European text in Windows-1252. Every non-ASCII byte must be an
+// looksLikeWindows1252 reports whether b is plausible Western European text in Windows-1252. Every non-ASCII byte must be an
 // accented letter next to plain letters, or a symbol outside a word. Text in other code pages would show symbols inside
 // words, runs of accented letters, or letters of different languages.
-func western(b []byte) bool {
+func looksLikeWindows1252(b []byte) bool {
 	letter := func(i int) bool { return i >= 0 && i < len(b) && (b[i]|0x20) >= 'a' && (b[i]|0x20) <= 'z' }
 	run, umlaut, eastern := 0, false, false
 	for i, c := range b {

@@ -17,19 +17,19 @@ func FuzzInferenceShortcuts(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, values string) {
-		all, stopping := evidence{}, evidence{mayBeText: true}
+		all, stopping := typeEvidence{}, typeEvidence{mayBeText: true}
 		for v := range strings.SplitSeq(values, "|") {
-			var quick, general evidence
-			if quick.machineNumber([]byte(v)) && (!general.number([]byte(v)) || !reflect.DeepEqual(quick, general)) {
+			var quick, general typeEvidence
+			if quick.machineNumber([]byte(v)) && (!general.addIfNumber([]byte(v)) || !reflect.DeepEqual(quick, general)) {
 				t.Fatalf("%q counts as %+v, want %+v", v, quick, general)
 			}
-			all.text([]byte(v))
-			stopping.text([]byte(v))
+			all.addText([]byte(v))
+			stopping.addText([]byte(v))
 		}
-		all.settle()
-		stopping.settle()
-		want, wantWhy := all.decide()
-		if got, why := stopping.decide(); !arrow.TypeEqual(got, want) || why != wantWhy {
+		all.resolveUnit()
+		stopping.resolveUnit()
+		want, wantWhy := all.chooseType()
+		if got, why := stopping.chooseType(); !arrow.TypeEqual(got, want) || why != wantWhy {
 			t.Fatalf("%q: %s (%s), want %s (%s)", values, got, why, want, wantWhy)
 		}
 	})

@@ -12,9 +12,9 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// inflate returns r, decompressed if it begins with the signature of gzip, zstd or zip. For a workbook it returns a
+// decompress returns r, decompressed if it begins with the signature of gzip, zstd or zip. For a workbook it returns a
 // sheet as CSV. Other compression formats are refused.
-func inflate(name string, r io.Reader, opts *Options) (io.Reader, error) {
+func decompress(name string, r io.Reader, opts *Options) (io.Reader, error) {
 	if opts.Plain {
 		return r, nil
 	}
@@ -25,9 +25,9 @@ func inflate(name string, r io.Reader, opts *Options) (io.Reader, error) {
 	}
 	if len(head) < 2 || head[0] != 0x1f || head[1] != 0x8b {
 		switch {
-		case begins(br, "\x28\xb5\x2f\xfd"):
+		case startsWith(br, "\x28\xb5\x2f\xfd"):
 			return unzstd(name, br)
-		case begins(br, "PK\x03\x04"), begins(br, "PK\x05\x06"):
+		case startsWith(br, "PK\x03\x04"), startsWith(br, "PK\x05\x06"):
 			return unzip(name, br, opts)
 		}
 		if err := checkUnsupported(name, br); err != nil {
@@ -54,16 +54,16 @@ var unsupportedFormats = []struct{ magic, what, remedy string }{
 // checkUnsupported returns an error if br begins with the signature of an unsupported format.
 func checkUnsupported(name string, br *bufio.Reader) error {
 	for _, p := range unsupportedFormats {
-		if begins(br, p.magic) {
+		if startsWith(br, p.magic) {
 			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the file is " + p.what, Remedy: p.remedy + "; gzip, zstd and zip are read directly"}
 		}
 	}
 	return nil
 }
 
-// begins reports whether br starts with the given bytes. It reads no more bytes than needed, because a pipe may deliver
+// startsWith reports whether br starts with the given bytes. It reads no more bytes than needed, because a pipe may deliver
 // the rest much later.
-func begins(br *bufio.Reader, with string) bool {
+func startsWith(br *bufio.Reader, with string) bool {
 	for n := 2; n <= len(with); n++ {
 		if head, err := br.Peek(n); err != nil || string(head) != with[:n] {
 			return false
@@ -76,9 +76,9 @@ func emptyError(name string) error {
 	return &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the file is empty"}
 }
 
-// seekable returns random access to the contents of r. It uses r itself if r is seekable and uncompressed, and
+// randomAccessReader returns random access to the contents of r. It uses r itself if r is seekable and uncompressed, and
 // otherwise reads the contents into memory.
-func seekable(name string, r io.Reader, opts *Options) (io.ReaderAt, int64, error) {
+func randomAccessReader(name string, r io.Reader, opts *Options) (io.ReaderAt, int64, error) {
 	if f, ok := r.(interface {
 		io.ReaderAt
 		io.Seeker
@@ -98,7 +98,7 @@ func seekable(name string, r io.Reader, opts *Options) (io.ReaderAt, int64, erro
 			}
 		}
 	}
-	in, err := inflate(name, r, opts)
+	in, err := decompress(name, r, opts)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -187,8 +187,8 @@ func regularFile(r io.Reader) fs.FileInfo {
 	return info
 }
 
-// trim removes a trailing line ending.
-func trim(b []byte) []byte {
+// trimLineEnding removes a trailing line ending.
+func trimLineEnding(b []byte) []byte {
 	if n := len(b); n > 0 && b[n-1] == '\n' {
 		b = b[:n-1]
 	}

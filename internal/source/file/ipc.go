@@ -14,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Batches returns record batches one at a time, and io.EOF after the last. The caller releases them.
-type Batches interface {
+// BatchReader returns record batches one at a time, and io.EOF after the last. The caller releases them.
+type BatchReader interface {
 	Schema() *arrow.Schema
 	Read() (arrow.RecordBatch, error)
 	Close() error
@@ -23,8 +23,8 @@ type Batches interface {
 
 // FromBatches adapts a source of record batches to Rows. If opts.Schema is set, the batches are fitted to it. Types
 // that topics do not support are converted: for example, dictionaries to their values and decimals to floats. A column
-// that cannot be converted is omitted, and Describe reports that.
-func FromBatches(name string, src Batches, opts Options) (Rows, error) {
+// that cannot be converted is omitted, and DetectionOf reports that.
+func FromBatches(name string, src BatchReader, opts Options) (Rows, error) {
 	cols, warnings, err := plainColumns(name, src.Schema(), &opts)
 	if err != nil {
 		return nil, err
@@ -42,11 +42,11 @@ func FromBatches(name string, src Batches, opts Options) (Rows, error) {
 		if b.schema, err = rows.Check(opts.Schema); err != nil {
 			return nil, err
 		}
-		if err := rows.Compatible(b.schema, schema); err != nil {
+		if err := rows.CheckCompatible(b.schema, schema); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	b.fit = rows.NewFitter(b.schema, opts.Mem)
+	b.fit = rows.NewSchemaConverter(b.schema, opts.Mem)
 	return b, nil
 }
 
@@ -54,16 +54,16 @@ type batchRows struct {
 	name     string
 	format   Format
 	warnings []string // columns that were left out or changed, and why
-	src      Batches
+	src      BatchReader
 	cols     []sourceColumn
 	plain    *arrow.Schema // the file's schema after conversion to types that topics support
 	schema   *arrow.Schema
-	fit      *rows.Fitter
+	fit      *rows.SchemaConverter
 	mem      memory.Allocator
 	cur      arrow.RecordBatch
 	at       int64 // index of the next row in the current batch
 	index    int64 // index of the next row in the file
-	spooling spooling
+	spooling spoolSession
 }
 
 func (b *batchRows) Schema() *arrow.Schema { return b.schema }
@@ -77,20 +77,20 @@ func (b *batchRows) read(limit int) (c Chunk, err error) {
 			b.cur.Release()
 			b.cur = nil
 		}
-		rec, err := guard(b.src.Read)
+		rec, err := recoverAsError(b.src.Read)
 		if err == io.EOF {
 			return Chunk{}, io.EOF
 		}
 		if err != nil {
-			return Chunk{}, damaged(b.name, b.index, err)
+			return Chunk{}, damagedFileError(b.name, b.index, err)
 		}
 		if err := rows.Validate(rec); err != nil {
 			rec.Release()
-			return Chunk{}, damaged(b.name, b.index, err)
+			return Chunk{}, damagedFileError(b.name, b.index, err)
 		}
-		rec, err = guard(func() (arrow.RecordBatch, error) { return b.plainBatch(rec) })
+		rec, err = recoverAsError(func() (arrow.RecordBatch, error) { return b.plainBatch(rec) })
 		if err != nil {
-			return Chunk{}, damaged(b.name, b.index, err)
+			return Chunk{}, damagedFileError(b.name, b.index, err)
 		}
 		fit, err := b.fit.Fit(rec)
 		rec.Release()
@@ -129,8 +129,8 @@ func (b *batchRows) plainBatch(rec arrow.RecordBatch) (arrow.RecordBatch, error)
 	return array.NewRecordBatch(b.plain, cols, rec.NumRows()), nil
 }
 
-// guard calls f and converts a panic, which a reader may raise on damaged data, to an error.
-func guard[T any](f func() (T, error)) (v T, err error) {
+// recoverAsError calls f and converts a panic, which a reader may raise on damaged data, to an error.
+func recoverAsError[T any](f func() (T, error)) (v T, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("malformed data: %v", p)
@@ -139,12 +139,12 @@ func guard[T any](f func() (T, error)) (v T, err error) {
 	return f()
 }
 
-func damaged(name string, row int64, err error) error {
+func damagedFileError(name string, row int64, err error) error {
 	return &tidemill.InputError{Place: tidemill.Place{File: name, Offset: row}, What: fmt.Sprintf("the file is damaged or of another format: %v", err), Remedy: "write it again"}
 }
 
 func openArrow(name string, r io.Reader, opts Options) (Rows, error) {
-	in, err := inflate(name, r, &opts)
+	in, err := decompress(name, r, &opts)
 	if err != nil {
 		return nil, err
 	}
@@ -159,12 +159,12 @@ func openArrow(name string, r io.Reader, opts Options) (Rows, error) {
 		return FromBatches(name, s, opts)
 	}
 	// Some programs write the schema in the footer only.
-	if at, size, serr := seekable(name, r, &opts); isFile && serr == nil {
+	if at, size, serr := randomAccessReader(name, r, &opts); isFile && serr == nil {
 		if f, ferr := openFooter(at, size, opts.Mem); ferr == nil {
 			return FromBatches(name, f, opts)
 		}
 	}
-	return nil, damaged(name, 0, err)
+	return nil, damagedFileError(name, 0, err)
 }
 
 // footerReader reads an Arrow file through its footer.
@@ -177,7 +177,7 @@ func openFooter(r io.ReaderAt, size int64, mem memory.Allocator) (*footerReader,
 	if err := rows.VerifyFooter(r, size); err != nil {
 		return nil, err
 	}
-	return guard(func() (*footerReader, error) {
+	return recoverAsError(func() (*footerReader, error) {
 		f, err := ipc.NewFileReader(io.NewSectionReader(r, 0, size), ipc.WithAllocator(mem))
 		if err != nil {
 			return nil, err

@@ -62,7 +62,7 @@ func (s *jsonScanner) record() ([]byte, int) { return s.raw, s.line }
 
 func (s *jsonScanner) scan() error {
 	if s.list {
-		return s.element()
+		return s.nextListObject()
 	}
 	for {
 		if err := scanLine(s.l, &s.raw, &s.line, 0); err != nil || s.raw[0] == '{' {
@@ -70,7 +70,7 @@ func (s *jsonScanner) scan() error {
 		}
 		if string(bytes.TrimSpace(s.raw)) == "null" {
 			s.nulls++
-		} else if !remark(bytes.TrimLeft(s.raw, " \t")) {
+		} else if !isCommentOrFence(bytes.TrimLeft(s.raw, " \t")) {
 			return nil
 		}
 	}
@@ -90,7 +90,7 @@ func (s *jsonScanner) bind(cols []column) error {
 	return nil
 }
 
-func (s *jsonScanner) observe(in *inference) *fault {
+func (s *jsonScanner) observe(in *inference) *recordError {
 	type seen struct {
 		column int // index in the inference; -1 if the column is new
 		name   string
@@ -98,8 +98,8 @@ func (s *jsonScanner) observe(in *inference) *fault {
 	}
 	var all []seen
 	columns, nameBytes := len(in.names), in.nameBytes
-	f := s.object(func(name []byte, at int, v jsonValue) *fault {
-		if i, ok := in.at[str(name)]; ok {
+	f := s.forEachRecordMember(func(name []byte, at int, v jsonValue) *recordError {
+		if i, ok := in.at[unsafeString(name)]; ok {
 			all = append(all, seen{column: i, value: v})
 			return nil
 		}
@@ -117,23 +117,23 @@ func (s *jsonScanner) observe(in *inference) *fault {
 			i = in.column(o.name)
 		}
 		if o.value.kind == jsonNumber || o.value.kind == jsonBool {
-			in.cols[i].sample(o.value.text)
+			in.cols[i].addExample(o.value.text)
 		}
 		switch o.value.kind {
 		case jsonNumber:
-			in.typed(i, numberType(o.value.whole))
+			in.addTypedValue(i, numberType(o.value.whole))
 		case jsonBool:
-			in.typed(i, arrow.FixedWidthTypes.Boolean)
+			in.addTypedValue(i, arrow.FixedWidthTypes.Boolean)
 		case jsonString:
-			in.word(i, o.value.text)
+			in.addString(i, o.value.text)
 		case jsonNumbers:
 			if len(o.value.items) == 0 {
 				in.cols[i].empty = true
 				continue
 			}
-			in.typed(i, arrow.ListOf(numberType(o.value.whole)))
+			in.addTypedValue(i, arrow.ListOf(numberType(o.value.whole)))
 		case jsonStrings:
-			in.typed(i, arrow.ListOf(arrow.BinaryTypes.String))
+			in.addTypedValue(i, arrow.ListOf(arrow.BinaryTypes.String))
 		case jsonOther:
 			in.cols[i].other = true
 		}
@@ -148,12 +148,12 @@ const (
 )
 
 // tooManyMembers returns a fault if the members that were seen so far cannot all be columns.
-func tooManyMembers(n, nameBytes, at int) *fault {
+func tooManyMembers(n, nameBytes, at int) *recordError {
 	switch {
 	case n > rows.MaxColumns:
-		return &fault{at: at, fatal: true, what: fmt.Sprintf("the rows have more than %d different fields", rows.MaxColumns), remedy: "put wide features into lists"}
+		return &recordError{at: at, fatal: true, what: fmt.Sprintf("the rows have more than %d different fields", rows.MaxColumns), remedy: "put wide features into lists"}
 	case nameBytes > maxNames:
-		return &fault{at: at, fatal: true, what: fmt.Sprintf("the names of the fields have more than %d bytes together", maxNames), remedy: "use shorter names"}
+		return &recordError{at: at, fatal: true, what: fmt.Sprintf("the names of the fields have more than %d bytes together", maxNames), remedy: "use shorter names"}
 	}
 	return nil
 }
@@ -165,7 +165,7 @@ func numberType(whole bool) arrow.DataType {
 	return arrow.PrimitiveTypes.Float64
 }
 
-func (s *jsonScanner) fill(cells []cell) *fault {
+func (s *jsonScanner) fill(cells []cell) *recordError {
 	for i := range cells {
 		cells[i].reset()
 		cells[i].null = true
@@ -174,20 +174,20 @@ func (s *jsonScanner) fill(cells []cell) *fault {
 }
 
 // fillMissing parses the current JSON object, and stores its values in those cells that are still null.
-func (s *jsonScanner) fillMissing(cells []cell) *fault {
+func (s *jsonScanner) fillMissing(cells []cell) *recordError {
 	clear(s.set)
 	s.next = 0
-	return s.object(func(name []byte, at int, v jsonValue) *fault {
+	return s.forEachRecordMember(func(name []byte, at int, v jsonValue) *recordError {
 		i, ok := s.next, true
-		if i >= len(s.cols) || s.cols[i].name != str(name) {
-			i, ok = s.at[str(name)]
+		if i >= len(s.cols) || s.cols[i].name != unsafeString(name) {
+			i, ok = s.at[unsafeString(name)]
 		}
 		s.next = i + 1
-		if !ok && s.inner[str(name)] {
+		if !ok && s.inner[unsafeString(name)] {
 			if v.kind == jsonNull || s.outer || s.rules.unusedWithin(s.cols, name) {
 				return nil // all columns within the object are missing
 			}
-			return &fault{at: v.at, what: fmt.Sprintf("field %s: object expected, found %s", clip(name), v.kind)}
+			return &recordError{at: v.at, what: fmt.Sprintf("field %s: object expected, found %s", quoteTruncated(name), v.kind)}
 		}
 		if !ok {
 			names := make([]string, len(s.cols))
@@ -198,13 +198,13 @@ func (s *jsonScanner) fillMissing(cells []cell) *fault {
 			if near := tidemill.Nearest(string(name), names); near != "" {
 				remedy = fmt.Sprintf("did you mean %q?", near)
 			}
-			return &fault{at: at, what: fmt.Sprintf("unknown field %s", clip(name)), remedy: remedy}
+			return &recordError{at: at, what: fmt.Sprintf("unknown field %s", quoteTruncated(name)), remedy: remedy}
 		}
 		if s.set[i] {
-			return &fault{at: at, what: fmt.Sprintf("field %s appears twice", clip(name))}
+			return &recordError{at: at, what: fmt.Sprintf("field %s appears twice", quoteTruncated(name))}
 		}
 		s.set[i] = true
-		if !cells[i].null || v.kind == jsonNull || v.kind == jsonString && s.missing(&s.cols[i], v.text) || s.rules.marks(i, v.text) {
+		if !cells[i].null || v.kind == jsonNull || v.kind == jsonString && s.missing(&s.cols[i], v.text) || s.rules.isMarker(i, v.text) {
 			return nil
 		}
 		switch what := s.value(&s.cols[i], v, &cells[i]); {
@@ -214,7 +214,7 @@ func (s *jsonScanner) fillMissing(cells []cell) *fault {
 			cells[i].reset()
 			cells[i].null = true
 		default:
-			return &fault{at: v.at, what: fmt.Sprintf("field %q: %s", s.cols[i].name, what), remedy: s.remedy(&s.cols[i], v), column: i + 1}
+			return &recordError{at: v.at, what: fmt.Sprintf("field %q: %s", s.cols[i].name, what), remedy: s.adviceForValue(&s.cols[i], v), column: i + 1}
 		}
 		return nil
 	})
@@ -226,12 +226,12 @@ func (s *jsonScanner) missing(col *column, text []byte) bool {
 	if s.skipUnknown && (s.rules == nil || isText(col.typ)) {
 		return false
 	}
-	return len(text) == 0 || !isText(col.typ) && Missing(col.typ, text)
+	return len(text) == 0 || !isText(col.typ) && IsMissingValue(col.typ, text)
 }
 
-// remedy returns advice for a value that its column cannot hold, or "".
-func (s *jsonScanner) remedy(col *column, v jsonValue) string {
-	if v.kind != jsonString || isText(col.typ) || !numeric(bytes.ReplaceAll(v.text, []byte(" "), nil)) {
+// adviceForValue returns advice for a value that its column cannot hold, or "".
+func (s *jsonScanner) adviceForValue(col *column, v jsonValue) string {
+	if v.kind != jsonString || isText(col.typ) || !hasOnlyNumberChars(bytes.ReplaceAll(v.text, []byte(" "), nil)) {
 		return ""
 	}
 	if s.skipUnknown {
@@ -246,7 +246,7 @@ func (s *jsonScanner) value(col *column, v jsonValue, c *cell) string {
 		if v.kind != jsonNumbers && v.kind != jsonStrings {
 			return "list expected, found " + v.kind.String()
 		}
-		elem := parserOf(l.Elem(), reading{lossless: !s.skipUnknown})
+		elem := parserOf(l.Elem(), parseSettings{lossless: !s.skipUnknown})
 		c.form = bareValue
 		if slices.ContainsFunc(v.items, func(item []byte) bool { return item != nil }) && (v.kind == jsonStrings) != (l.Elem().ID() == arrow.STRING) {
 			return fmt.Sprintf("list of %s expected, found %s", l.Elem(), v.kind)
@@ -286,7 +286,7 @@ func (s *jsonScanner) value(col *column, v jsonValue, c *cell) string {
 	if isText(col.typ) && (v.kind == jsonNumber || v.kind == jsonBool) {
 		return col.parse(v.text, c) // a text column accepts an unquoted value, such as a numeric id
 	}
-	if v.kind == jsonString && want != jsonString && (!s.skipUnknown || s.rules != nil || want == jsonBool || numeric(v.text)) {
+	if v.kind == jsonString && want != jsonString && (!s.skipUnknown || s.rules != nil || want == jsonBool || hasOnlyNumberChars(v.text)) {
 		return col.parse(v.text, c) // a number or a boolean may be quoted
 	}
 	if t, ok := col.typ.(*arrow.TimestampType); ok && v.kind == jsonNumber {
@@ -331,8 +331,8 @@ type jsonValue struct {
 	items [][]byte // text of each item of a list, or nil for null; valid until the next list is parsed
 }
 
-// object calls f with each member of the record.
-func (s *jsonScanner) object(f func(name []byte, at int, v jsonValue) *fault) *fault {
+// forEachRecordMember calls f with each member of the record.
+func (s *jsonScanner) forEachRecordMember(f func(name []byte, at int, v jsonValue) *recordError) *recordError {
 	s.text = s.text[:0]
 	if cap(s.text) < len(s.raw) {
 		s.text = make([]byte, 0, 2*len(s.raw)) // allocate up front, because parsed values keep slices of this buffer
@@ -345,65 +345,65 @@ func (s *jsonScanner) object(f func(name []byte, at int, v jsonValue) *fault) *f
 	return bad
 }
 
-func (s *jsonScanner) parse(p *jsonParser, f func(name []byte, at int, v jsonValue) *fault) *fault {
-	p.space()
-	if !p.take('{') {
-		return p.want("an object: {")
+func (s *jsonScanner) parse(p *jsonParser, f func(name []byte, at int, v jsonValue) *recordError) *recordError {
+	p.skipSpace()
+	if !p.accept('{') {
+		return p.expectedError("an object: {")
 	}
 	if bad := s.members(p, 0, f); bad != nil {
 		return bad
 	}
-	p.space()
+	p.skipSpace()
 	if p.i < len(p.b) {
-		return p.want("the end of the line")
+		return p.expectedError("the end of the line")
 	}
 	return nil
 }
 
 // members calls f with each member of the object that p is inside. Members of a nested object get dotted names, such as
 // a.b. The first within bytes of s.path are the object's name and a dot. A name is valid only during the call of f.
-func (s *jsonScanner) members(p *jsonParser, within int, f func(name []byte, at int, v jsonValue) *fault) *fault {
-	p.space()
-	if p.take('}') {
+func (s *jsonScanner) members(p *jsonParser, within int, f func(name []byte, at int, v jsonValue) *recordError) *recordError {
+	p.skipSpace()
+	if p.accept('}') {
 		return nil
 	}
 	for {
-		p.space()
+		p.skipSpace()
 		at := p.i
-		if p.loose && p.take('}') {
+		if p.loose && p.accept('}') {
 			return nil
 		}
 		if p.i >= len(p.b) || p.b[p.i] != '"' {
-			return p.want("a field's name in quotes")
+			return p.expectedError("a field's name in quotes")
 		}
 		name, bad := p.str()
 		if bad != nil {
 			return bad
 		}
 		if within+len(name) > MaxName && !s.skipUnknown {
-			return &fault{at: at, what: fmt.Sprintf("a field's name is longer than %d bytes", MaxName), remedy: "use shorter names"}
+			return &recordError{at: at, what: fmt.Sprintf("a field's name is longer than %d bytes", MaxName), remedy: "use shorter names"}
 		}
 		if within > 0 {
 			s.path = append(s.path[:within], name...)
 			name = s.path
 		}
-		p.space()
-		if !p.take(':') {
-			return p.want("':'")
+		p.skipSpace()
+		if !p.accept(':') {
+			return p.expectedError("':'")
 		}
-		p.space()
+		p.skipSpace()
 		switch object := p.i < len(p.b) && p.b[p.i] == '{'; {
-		case len(s.skip) > 0 && s.skip[str(name)] || s.skipUnknown && !s.known(name) && !s.inner[str(name)]:
+		case len(s.skip) > 0 && s.skip[unsafeString(name)] || s.skipUnknown && !s.isKnownColumn(name) && !s.inner[unsafeString(name)]:
 			bad = p.skip()
-		case !s.skipUnknown && str(name) == "schema.fields" && s.connectFields(p):
+		case !s.skipUnknown && unsafeString(name) == "schema.fields" && s.connectFields(p):
 			bad = p.skip()
-		case s.layer.Convert[str(name)] != nil:
-			bad = s.converted(p, name, at, f)
-		case object && s.outer && !s.inner[str(name)]:
+		case s.layer.Convert[unsafeString(name)] != nil:
+			bad = s.parseAndConvert(p, name, at, f)
+		case object && s.outer && !s.inner[unsafeString(name)]:
 			bad = p.skip() // skip the object, because another object of the envelope supplies the column of this name
-		case object && (!s.known(name) || s.inner[str(name)]):
+		case object && (!s.isKnownColumn(name) || s.inner[unsafeString(name)]):
 			p.i++
-			if bad = s.deeper(p); bad == nil {
+			if bad = s.enterObject(p); bad == nil {
 				s.path = append(append(s.path[:0], name...), '.')
 				bad = s.members(p, len(s.path), f)
 				p.depth--
@@ -417,26 +417,26 @@ func (s *jsonScanner) members(p *jsonParser, within int, f func(name []byte, at 
 		if bad != nil {
 			return bad
 		}
-		p.space()
-		if p.take('}') {
+		p.skipSpace()
+		if p.accept('}') {
 			return nil
 		}
-		if !p.take(',') {
-			return p.want("',' or '}'")
+		if !p.accept(',') {
+			return p.expectedError("',' or '}'")
 		}
 	}
 }
 
-func (s *jsonScanner) known(name []byte) bool {
-	_, ok := s.at[str(name)]
+func (s *jsonScanner) isKnownColumn(name []byte) bool {
+	_, ok := s.at[unsafeString(name)]
 	return ok
 }
 
-// deeper enters a nested object, and fails if the nesting is too deep.
-func (s *jsonScanner) deeper(p *jsonParser) *fault {
+// enterObject enters a nested object, and fails if the nesting is too deep.
+func (s *jsonScanner) enterObject(p *jsonParser) *recordError {
 	const most = 32
 	if p.depth++; p.depth > most {
-		return &fault{at: p.i, what: fmt.Sprintf("objects are nested more than %d levels deep", most)}
+		return &recordError{at: p.i, what: fmt.Sprintf("objects are nested more than %d levels deep", most)}
 	}
 	return nil
 }

@@ -6,21 +6,21 @@ import (
 	"io"
 )
 
-// listed reports whether a JSON text is a list of objects, is pretty-printed or has several objects in its first line,
+// isNotJSONLines reports whether a JSON text is a list of objects, is pretty-printed or has several objects in its first line,
 // instead of one object per line.
-func listed(text []byte) bool {
+func isNotJSONLines(text []byte) bool {
 	for len(text) > 0 {
 		var line []byte
 		line, text, _ = bytes.Cut(text, []byte{'\n'})
-		if line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\xEF\xBB\xBF"))); len(line) > 0 && !remark(line) {
-			return line[0] == '[' || line[0] == '{' && (len(line) == 1 || concatenated(line))
+		if line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\xEF\xBB\xBF"))); len(line) > 0 && !isCommentOrFence(line) {
+			return line[0] == '[' || line[0] == '{' && (len(line) == 1 || hasConcatenatedObjects(line))
 		}
 	}
 	return false
 }
 
-// concatenated reports whether another object follows the one with which a line begins.
-func concatenated(line []byte) bool {
+// hasConcatenatedObjects reports whether another object follows the one with which a line begins.
+func hasConcatenatedObjects(line []byte) bool {
 	rest := bytes.TrimSpace(line[objectEnd(line):])
 	return len(rest) > 0 && rest[0] == '{'
 }
@@ -33,7 +33,7 @@ func objectEnd(text []byte) int {
 		case c == '"':
 			quoted = !quoted
 		case quoted:
-			i += one(c == '\\')
+			i += boolToInt(c == '\\')
 		case c == '{':
 			depth++
 		case c == '}':
@@ -55,26 +55,26 @@ func CountRows(text []byte, format Format) (n int) {
 	}
 	quoted := false
 	for line := range bytes.Lines(text) {
-		n += one(!quoted && len(bytes.TrimSpace(line)) > 0)
+		n += boolToInt(!quoted && len(bytes.TrimSpace(line)) > 0)
 		quoted = quoted != (bytes.Count(line, []byte{'"'})%2 == 1)
 	}
 	return max(0, n-1)
 }
 
-// remark reports whether line is a comment or a Markdown code fence rather than JSON.
-func remark(line []byte) bool {
+// isCommentOrFence reports whether line is a comment or a Markdown code fence rather than JSON.
+func isCommentOrFence(line []byte) bool {
 	return line[0] == '#' || bytes.HasPrefix(line, []byte("//")) || bytes.HasPrefix(line, []byte("```"))
 }
 
-// element reads the next object from a list of objects or from pretty-printed JSON.
-func (s *jsonScanner) element() error {
+// nextListObject reads the next object from a list of objects or from pretty-printed JSON.
+func (s *jsonScanner) nextListObject() error {
 	s.raw = s.raw[:0]
 	depth, size := 0, 0
 	quoted, escaped, aside := false, false, false
 	for {
 		c, err := s.l.r.ReadByte()
 		if err == io.EOF && size > 0 && !s.part {
-			return &fault{at: len(s.raw), before: s.before, what: "the file ends within an object"}
+			return &recordError{at: len(s.raw), before: s.before, what: "the file ends within an object"}
 		}
 		if err != nil {
 			return err
@@ -126,7 +126,7 @@ func (s *jsonScanner) element() error {
 		}
 		if end {
 			if size > s.l.max {
-				return &fault{before: s.before, what: fmt.Sprintf("the object is longer than %d bytes", s.l.max)}
+				return &recordError{before: s.before, what: fmt.Sprintf("the object is longer than %d bytes", s.l.max)}
 			}
 			return nil
 		}

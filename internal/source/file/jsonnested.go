@@ -18,44 +18,44 @@ type Layer struct {
 	Convert map[string]func(value []byte) ([]byte, error)
 }
 
-// Members calls f with the name and the JSON text of each member of an object, in order. It reports whether the input
+// ForEachJSONMember calls f with the name and the JSON text of each member of an object, in order. It reports whether the input
 // is a valid JSON object. f must not change the slices.
-func Members(object []byte, f func(name, value []byte)) bool {
+func ForEachJSONMember(object []byte, f func(name, value []byte)) bool {
 	var unescaped []byte
 	p := jsonParser{b: object, text: &unescaped}
-	p.space()
-	if !p.take('{') {
+	p.skipSpace()
+	if !p.accept('{') {
 		return false
 	}
-	p.space()
-	for more := !p.take('}'); more; {
-		p.space()
+	p.skipSpace()
+	for more := !p.accept('}'); more; {
+		p.skipSpace()
 		if p.i >= len(p.b) || p.b[p.i] != '"' {
 			return false
 		}
 		name, bad := p.str()
-		p.space()
-		if bad != nil || !p.take(':') {
+		p.skipSpace()
+		if bad != nil || !p.accept(':') {
 			return false
 		}
-		p.space()
+		p.skipSpace()
 		from := p.i
 		if p.skip() != nil {
 			return false
 		}
 		f(name, bytes.TrimSpace(p.b[from:p.i]))
-		p.space()
-		if more = p.take(','); !more && !p.take('}') {
+		p.skipSpace()
+		if more = p.accept(','); !more && !p.accept('}') {
 			return false
 		}
 	}
-	p.space()
+	p.skipSpace()
 	return p.i == len(p.b)
 }
 
-// converted parses the next value, rewrites it with the Layer's Convert function for its column, and passes the result
+// parseAndConvert parses the next value, rewrites it with the Layer's Convert function for its column, and passes the result
 // to f.
-func (s *jsonScanner) converted(p *jsonParser, name []byte, at int, f func(name []byte, at int, v jsonValue) *fault) *fault {
+func (s *jsonScanner) parseAndConvert(p *jsonParser, name []byte, at int, f func(name []byte, at int, v jsonValue) *recordError) *recordError {
 	from := p.i
 	if bad := p.skip(); bad != nil {
 		return bad
@@ -63,10 +63,10 @@ func (s *jsonScanner) converted(p *jsonParser, name []byte, at int, f func(name 
 	text := bytes.TrimSpace(p.b[from:p.i])
 	if string(text) != "null" {
 		var err error
-		if text, err = s.layer.Convert[str(name)](text); err != nil && s.rules.unused(s.at[str(name)]) {
+		if text, err = s.layer.Convert[unsafeString(name)](text); err != nil && s.rules.unused(s.at[unsafeString(name)]) {
 			return nil
 		} else if err != nil {
-			return &fault{at: from, what: fmt.Sprintf("field %s: %v", clip(name), err)}
+			return &recordError{at: from, what: fmt.Sprintf("field %s: %v", quoteTruncated(name), err)}
 		}
 	}
 	v, bad := (&jsonParser{b: text, text: p.text, items: p.items, nullItems: p.nullItems}).value()
@@ -81,9 +81,9 @@ func (s *jsonScanner) converted(p *jsonParser, name []byte, at int, f func(name 
 // connectFields reports whether p is at the list of field descriptions that Kafka Connect writes with each payload.
 func (s *jsonScanner) connectFields(p *jsonParser) bool {
 	ahead := *p
-	list := ahead.take('[')
-	ahead.space()
-	return list && ahead.take('{') && bytes.Contains(s.raw, []byte(`"payload"`))
+	list := ahead.accept('[')
+	ahead.skipSpace()
+	return list && ahead.accept('{') && bytes.Contains(s.raw, []byte(`"payload"`))
 }
 
 // settleObjects removes the columns that were null in some rows and are objects in the others.
@@ -104,7 +104,7 @@ func (in *inference) settleObjects(rowsFollow bool) {
 		return ok && in.cols[i].typ == nil && in.cols[i].values == 0 && !in.cols[i].empty && !in.cols[i].other
 	}
 	var names []string
-	var cols []evidence
+	var cols []typeEvidence
 	for i, name := range in.names {
 		if !objects[name] || !onlyNull(name) {
 			names, cols = append(names, name), append(cols, in.cols[i])
@@ -131,11 +131,11 @@ func (in *inference) settleObjects(rowsFollow bool) {
 
 // leaveOut removes the members that cannot be columns from the inference, unless they were given a type. The scanner
 // then skips them.
-func (d *Decision) leaveOut(in *inference, opts *Options) {
+func (d *Detection) leaveOut(in *inference, opts *Options) {
 	var names []string
-	var cols []evidence
+	var cols []typeEvidence
 	for i, name := range in.names {
-		if e := &in.cols[i]; name == "" || e.other && e.typ == nil && e.words == 0 && opts.given(name) == nil {
+		if e := &in.cols[i]; name == "" || e.other && e.typ == nil && e.words == 0 && opts.specifiedType(name) == nil {
 			d.leftOut = append(d.leftOut, name)
 			d.Warnings = append(d.Warnings, fmt.Sprintf("field %q is left out: a column has a name, and holds numbers, texts, times, or lists of numbers or texts", name))
 			continue

@@ -43,12 +43,12 @@ func TestObjectsThatAreSometimesNull(t *testing.T) {
 	}
 }
 
-// FuzzMembers compares Members with encoding/json.
+// FuzzMembers compares ForEachJSONMember with encoding/json.
 func FuzzMembers(f *testing.F) {
 	f.Add([]byte(` {"a\n": [1, {"b": "}"}], "c" : null , "d": -1.5e3, "": {}} `))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		got, want := map[string][]byte{}, map[string]json.RawMessage{}
-		ok := Members(text, func(name, value []byte) { got[string(name)] = value })
+		ok := ForEachJSONMember(text, func(name, value []byte) { got[string(name)] = value })
 		if err := json.Unmarshal(text, &want); err != nil || want == nil || !utf8.Valid(text) {
 			return
 		}

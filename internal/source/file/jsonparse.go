@@ -18,13 +18,13 @@ type jsonParser struct {
 	nullItems bool      // allow null in a list of numbers or strings
 }
 
-func (p *jsonParser) space() {
+func (p *jsonParser) skipSpace() {
 	for p.i < len(p.b) && (p.b[p.i] == ' ' || p.b[p.i] == '\t' || p.b[p.i] == '\r' || p.b[p.i] == '\n') {
 		p.i++
 	}
 }
 
-func (p *jsonParser) take(c byte) bool {
+func (p *jsonParser) accept(c byte) bool {
 	if p.i < len(p.b) && p.b[p.i] == c {
 		p.i++
 		return true
@@ -32,22 +32,22 @@ func (p *jsonParser) take(c byte) bool {
 	return false
 }
 
-func (p *jsonParser) want(what string) *fault {
+func (p *jsonParser) expectedError(what string) *recordError {
 	if p.i >= len(p.b) {
-		return &fault{at: len(p.b), what: "the line ends where " + what + " was expected"}
+		return &recordError{at: len(p.b), what: "the line ends where " + what + " was expected"}
 	}
-	return &fault{at: p.i, what: fmt.Sprintf("%s expected, found %s", what, clip(p.b[p.i:min(len(p.b), p.i+10)]))}
+	return &recordError{at: p.i, what: fmt.Sprintf("%s expected, found %s", what, quoteTruncated(p.b[p.i:min(len(p.b), p.i+10)]))}
 }
 
-func (p *jsonParser) value() (jsonValue, *fault) {
+func (p *jsonParser) value() (jsonValue, *recordError) {
 	v := jsonValue{at: p.i}
 	if p.i >= len(p.b) {
-		return v, p.want("a value")
+		return v, p.expectedError("a value")
 	}
 	switch c := p.b[p.i]; {
 	case c == '"':
 		v.kind = jsonString
-		var f *fault
+		var f *recordError
 		v.text, f = p.str()
 		return v, f
 	case c == '-' || (c >= '0' && c <= '9'):
@@ -55,7 +55,7 @@ func (p *jsonParser) value() (jsonValue, *fault) {
 	case c == '[':
 		return p.list()
 	case c == '{':
-		return p.other()
+		return p.unsupportedValue()
 	}
 	for _, w := range []struct {
 		word string
@@ -71,11 +71,11 @@ func (p *jsonParser) value() (jsonValue, *fault) {
 		p.i += n
 		return v, nil
 	}
-	return v, p.want("a value")
+	return v, p.expectedError("a value")
 }
 
 // skip skips a JSON value of any kind.
-func (p *jsonParser) skip() *fault {
+func (p *jsonParser) skip() *recordError {
 	from, depth := p.i, 0
 	for p.i < len(p.b) {
 		switch p.b[p.i] {
@@ -107,15 +107,15 @@ func (p *jsonParser) skip() *fault {
 		}
 	}
 	if value := bytes.TrimSpace(p.b[from:p.i]); !json.Valid(value) {
-		return &fault{at: from, what: "not a JSON value"}
+		return &recordError{at: from, what: "not a JSON value"}
 	}
 	return nil
 }
 
 // number parses a number according to JSON's grammar, which forbids a leading zero, a plus sign and a bare point.
-func (p *jsonParser) number() (jsonValue, *fault) {
+func (p *jsonParser) number() (jsonValue, *recordError) {
 	v := jsonValue{kind: jsonNumber, at: p.i, whole: true}
-	p.take('-')
+	p.accept('-')
 	digits := func() bool {
 		from := p.i
 		for p.i < len(p.b) && p.b[p.i] >= '0' && p.b[p.i] <= '9' {
@@ -126,30 +126,30 @@ func (p *jsonParser) number() (jsonValue, *fault) {
 	zero := p.i < len(p.b) && p.b[p.i] == '0'
 	from := p.i
 	if !digits() || (zero && p.i-from > 1) {
-		return v, &fault{at: v.at, what: "not a JSON number"}
+		return v, &recordError{at: v.at, what: "not a JSON number"}
 	}
-	if p.take('.') {
+	if p.accept('.') {
 		v.whole = false
 		if !digits() {
-			return v, &fault{at: v.at, what: "not a JSON number"}
+			return v, &recordError{at: v.at, what: "not a JSON number"}
 		}
 	}
 	if p.i < len(p.b) && (p.b[p.i] == 'e' || p.b[p.i] == 'E') {
 		p.i++
 		v.whole = false
-		if !p.take('+') {
-			p.take('-')
+		if !p.accept('+') {
+			p.accept('-')
 		}
 		if !digits() {
-			return v, &fault{at: v.at, what: "not a JSON number"}
+			return v, &recordError{at: v.at, what: "not a JSON number"}
 		}
 	}
 	v.text = p.b[v.at:p.i]
 	return v, nil
 }
 
-// other parses a value that no column can hold.
-func (p *jsonParser) other() (jsonValue, *fault) {
+// unsupportedValue parses a value that no column can hold.
+func (p *jsonParser) unsupportedValue() (jsonValue, *recordError) {
 	v := jsonValue{kind: jsonOther, at: p.i}
 	bad := p.skip()
 	v.text = p.b[v.at:p.i]
@@ -157,15 +157,15 @@ func (p *jsonParser) other() (jsonValue, *fault) {
 }
 
 // list parses a list. Unless it holds only numbers or only strings, its kind is jsonOther.
-func (p *jsonParser) list() (jsonValue, *fault) {
+func (p *jsonParser) list() (jsonValue, *recordError) {
 	v := jsonValue{kind: jsonNumbers, at: p.i, whole: true, items: (*p.items)[:0]}
 	p.i++
-	p.space()
-	for typed, more := false, !p.take(']'); more; {
-		p.space()
+	p.skipSpace()
+	for typed, more := false, !p.accept(']'); more; {
+		p.skipSpace()
 		item := jsonValue{kind: jsonOther}
 		if p.i == len(p.b) || p.b[p.i] != '[' && p.b[p.i] != '{' {
-			var f *fault
+			var f *recordError
 			if item, f = p.value(); f != nil {
 				return v, f
 			}
@@ -179,12 +179,12 @@ func (p *jsonParser) list() (jsonValue, *fault) {
 			item.text = nil
 		default:
 			p.i = v.at
-			return p.other()
+			return p.unsupportedValue()
 		}
 		v.items = append(v.items, item.text)
-		p.space()
-		if more = p.take(','); !more && !p.take(']') {
-			return v, p.want("',' or ']'")
+		p.skipSpace()
+		if more = p.accept(','); !more && !p.accept(']') {
+			return v, p.expectedError("',' or ']'")
 		}
 	}
 	*p.items, v.text = v.items, p.b[v.at:p.i]
@@ -192,7 +192,7 @@ func (p *jsonParser) list() (jsonValue, *fault) {
 }
 
 // str reads a string; the result is valid until the next record.
-func (p *jsonParser) str() ([]byte, *fault) {
+func (p *jsonParser) str() ([]byte, *recordError) {
 	from := p.i
 	p.i++
 	escaped := false
@@ -209,16 +209,16 @@ func (p *jsonParser) str() ([]byte, *fault) {
 			var s string
 			if err := json.Unmarshal(p.b[from:p.i], &s); err != nil {
 				if syn, ok := errors.AsType[*json.SyntaxError](err); ok {
-					return nil, &fault{at: from + int(syn.Offset) - 1, what: "bad escape in a string"}
+					return nil, &recordError{at: from + int(syn.Offset) - 1, what: "bad escape in a string"}
 				}
-				return nil, &fault{at: from, what: "bad string"}
+				return nil, &recordError{at: from, what: "bad string"}
 			}
 			begin := len(*p.text)
 			*p.text = append(*p.text, s...)
 			return (*p.text)[begin:], nil
 		case c < 0x20:
-			return nil, &fault{at: p.i, what: "control character in a string", remedy: "escape it"}
+			return nil, &recordError{at: p.i, what: "control character in a string", remedy: "escape it"}
 		}
 	}
-	return nil, &fault{at: from, what: "a string is never closed"}
+	return nil, &recordError{at: from, what: "a string is never closed"}
 }

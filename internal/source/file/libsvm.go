@@ -47,9 +47,9 @@ func scanLine(l *lines, raw *[]byte, line *int, comment byte) error {
 	for {
 		b, err := l.next()
 		*line = l.line
-		*raw = trim(b)
+		*raw = trimLineEnding(b)
 		if errors.Is(err, errTooLong) {
-			return &fault{what: fmt.Sprintf("the line is longer than %d bytes", l.max)}
+			return &recordError{what: fmt.Sprintf("the line is longer than %d bytes", l.max)}
 		}
 		if err != nil {
 			*raw = nil
@@ -63,10 +63,10 @@ func scanLine(l *lines, raw *[]byte, line *int, comment byte) error {
 	}
 }
 
-func (s *svmScanner) observe(in *inference) *fault {
+func (s *svmScanner) observe(in *inference) *recordError {
 	in.rows++
 	for _, f := range svmSchema.Fields() {
-		in.typed(in.column(f.Name), f.Type)
+		in.addTypedValue(in.column(f.Name), f.Type)
 	}
 	return nil
 }
@@ -83,13 +83,13 @@ func (s *svmScanner) bind(cols []column) error {
 	return nil
 }
 
-func (s *svmScanner) fill(cells []cell) *fault {
+func (s *svmScanner) fill(cells []cell) *recordError {
 	for i := range cells {
 		cells[i].reset()
 	}
 	var v cell
-	number := parseFloat(64, reading{})
-	whole := parseInt(64, reading{})
+	number := parseFloat(64, parseSettings{})
+	whole := parseInt(64, parseSettings{})
 	text := s.raw
 	if i := bytes.IndexByte(text, '#'); i >= 0 {
 		text = text[:i]
@@ -107,7 +107,7 @@ func (s *svmScanner) fill(cells []cell) *fault {
 		word := text[at:end]
 		if first {
 			if what := number(word, &v); what != "" {
-				return &fault{at: at, what: "label: " + what}
+				return &recordError{at: at, what: "label: " + what}
 			}
 			cells[0].f, first = v.f, false
 			at = end
@@ -115,13 +115,13 @@ func (s *svmScanner) fill(cells []cell) *fault {
 		}
 		colon := bytes.IndexByte(word, ':')
 		if colon < 0 {
-			return &fault{at: at, what: fmt.Sprintf("index:value expected, found %s", clip(word))}
+			return &recordError{at: at, what: fmt.Sprintf("index:value expected, found %s", quoteTruncated(word))}
 		}
 		if what := whole(word[:colon], &v); what != "" {
-			return &fault{at: at, what: "index: " + what}
+			return &recordError{at: at, what: "index: " + what}
 		}
 		if what := number(word[colon+1:], &v); what != "" {
-			return &fault{at: at + colon + 1, what: "value: " + what}
+			return &recordError{at: at + colon + 1, what: "value: " + what}
 		}
 		cells[1].ints = append(cells[1].ints, v.i)
 		cells[2].floats = append(cells[2].floats, v.f)

@@ -23,7 +23,7 @@ func plainNumber(dst, b []byte, mark byte) (out []byte, fig notation, ok bool) {
 	b = trimSpaces(b)
 	if bytes.IndexByte(b, 0xEF) >= 0 {
 		var wide [48]byte
-		b = narrow(wide[:0], b)
+		b = appendHalfWidth(wide[:0], b)
 	}
 	negative := false
 	if n := len(b); n > 2 && b[0] == '(' && b[n-1] == ')' {
@@ -115,8 +115,8 @@ func plainNumber(dst, b []byte, mark byte) (out []byte, fig notation, ok bool) {
 	return dst, fig, i == len(b)
 }
 
-// narrow appends b to dst, with full-width characters replaced by their ASCII equivalents.
-func narrow(dst, b []byte) []byte {
+// appendHalfWidth appends b to dst, with full-width characters replaced by their ASCII equivalents.
+func appendHalfWidth(dst, b []byte) []byte {
 	for i := 0; i < len(b); i++ {
 		if b[i] == 0xEF && i+2 < len(b) {
 			if r := rune(b[i]&0x0F)<<12 | rune(b[i+1]&0x3F)<<6 | rune(b[i+2]&0x3F); r >= 0xFF01 && r <= 0xFF5E {
@@ -201,11 +201,11 @@ func codeLike(b []byte) bool {
 	return digits > 1 && b[0] == '0' || plus && digits >= 7
 }
 
-// exact reports whether v, a float64, preserves every digit of the integer b. It returns true if b is not an integer,
+// preservesDigits reports whether v, a float64, preserves every digit of the integer b. It returns true if b is not an integer,
 // because rounding is acceptable for measurements.
-func exact(b []byte, v float64) bool {
+func preservesDigits(b []byte, v float64) bool {
 	if math.Abs(v) < 1<<53 || !wholeNumber(b) {
 		return true
 	}
-	return strings.TrimLeft(str(b), "+") == strconv.FormatFloat(v, 'f', -1, 64)
+	return strings.TrimLeft(unsafeString(b), "+") == strconv.FormatFloat(v, 'f', -1, 64)
 }

@@ -71,7 +71,7 @@ type Options struct {
 	// Decimal is the decimal mark in CSV and TSV files, a point or a comma; 0 infers it for each column.
 	Decimal byte
 	// Dates is the order of day and month in CSV and TSV files; "" infers it for each column.
-	Dates Order
+	Dates DateOrder
 	// FillShort fills the missing trailing fields of a CSV or TSV row with nulls, because some programs drop trailing
 	// separators. Without it, such a row is malformed.
 	FillShort bool
@@ -128,7 +128,7 @@ type Options struct {
 	// Mem allocates the arrays that Arrow builds; nil means the Go heap.
 	Mem memory.Allocator
 
-	stored map[string]bool // the columns in Types that have their type from Continue
+	stored map[string]bool // the columns in Types that have their type from AddTopicTypes
 }
 
 // Opener opens a file in a format that needs random access. name is used in messages.
@@ -161,9 +161,9 @@ type Rows interface {
 	Close() error
 }
 
-// Continue adds the types of a topic's columns to Types. These may have been inferred from other rows, so a value that
+// AddTopicTypes adds the types of a topic's columns to Types. These may have been inferred from other rows, so a value that
 // they would alter is refused.
-func (o *Options) Continue(topic *arrow.Schema) {
+func (o *Options) AddTopicTypes(topic *arrow.Schema) {
 	types := make(map[string]arrow.DataType, topic.NumFields())
 	o.stored = make(map[string]bool, topic.NumFields())
 	for _, f := range topic.Fields() {
@@ -173,16 +173,16 @@ func (o *Options) Continue(topic *arrow.Schema) {
 	o.Types = types
 }
 
-// declared reports whether the user has chosen the type of a column.
-func (o *Options) declared(name string) bool {
+// hasDeclaredType reports whether the user has chosen the type of a column.
+func (o *Options) hasDeclaredType(name string) bool {
 	if o.stored[name] {
 		return slices.ContainsFunc(o.Columns, func(c ColumnType) bool { return c.Name == name && c.Type != nil })
 	}
-	return o.given(name) != nil
+	return o.specifiedType(name) != nil
 }
 
-// given returns the type that the options specify for the named column, or nil.
-func (o *Options) given(name string) arrow.DataType {
+// specifiedType returns the type that the options specify for the named column, or nil.
+func (o *Options) specifiedType(name string) arrow.DataType {
 	for _, c := range o.Columns {
 		if c.Name == name && c.Type != nil {
 			return c.Type
@@ -246,7 +246,7 @@ func OpenRows(name string, r io.Reader, opts Options) (Rows, error) {
 		if opts.Parquet == nil {
 			return nil, tidemill.Invalid("%s: this program does not read Parquet", "convert it to Arrow or csv", name)
 		}
-		at, size, err := seekable(name, r, &opts)
+		at, size, err := randomAccessReader(name, r, &opts)
 		if err != nil {
 			return nil, err
 		}

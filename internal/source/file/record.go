@@ -44,7 +44,7 @@ func NewRecords(format Format, schema *arrow.Schema, mem memory.Allocator) (*Rec
 	cols := make([]column, schema.NumFields())
 	names := make([]string, schema.NumFields())
 	for i, f := range schema.Fields() {
-		var r reading
+		var r parseSettings
 		if arrow.IsInteger(f.Type.ID()) {
 			r.mark = '.' // accept 4.0 as an integer, because some programs have only floats
 		}
@@ -83,7 +83,7 @@ func NewRecords(format Format, schema *arrow.Schema, mem memory.Allocator) (*Rec
 	}
 	d.build = array.NewRecordBuilder(mem, schema)
 	for i := range cols {
-		d.add = append(d.add, adder(d.build.Field(i)))
+		d.add = append(d.add, cellAppender(d.build.Field(i)))
 	}
 	return d, nil
 }
@@ -111,7 +111,7 @@ const MinMarker = 10
 
 func (r *RecordRules) unused(column int) bool { return r != nil && r.Unused[column] }
 
-func (r *RecordRules) marks(column int, text []byte) bool {
+func (r *RecordRules) isMarker(column int, text []byte) bool {
 	return r != nil && len(text) >= MinMarker && r.Marker != nil && r.Marker(column, text)
 }
 
@@ -130,7 +130,7 @@ func (d *Records) SetRules(rules *RecordRules) {
 	for i := range d.cols {
 		c := &d.cols[i]
 		if rules.Inferred[i] && (arrow.IsInteger(c.typ.ID()) || arrow.IsFloating(c.typ.ID())) {
-			c.parse = parserOf(c.typ, reading{mark: '.', lossless: true})
+			c.parse = parserOf(c.typ, parseSettings{mark: '.', lossless: true})
 		}
 		if rules.Unused[i] && d.cs != nil {
 			parse := c.parse
@@ -157,9 +157,9 @@ func (d *Records) Add(record []byte, layers ...Layer) error {
 // Parse parses a record. If the record is malformed, it returns a *tidemill.InputError with the position. If layers of
 // a JSON record are given, only they are read, and each column takes its value from the first layer that has one.
 func (d *Records) Parse(record []byte, layers ...Layer) error {
-	record = trim(record)
+	record = trimLineEnding(record)
 	if f := d.fill(record, layers); f != nil {
-		return f.place("", record, 1)
+		return f.toInputError("", record, 1)
 	}
 	return nil
 }
@@ -171,12 +171,12 @@ func (d *Records) Append() {
 	}
 }
 
-func (d *Records) fill(record []byte, layers []Layer) *fault {
+func (d *Records) fill(record []byte, layers []Layer) *recordError {
 	if len(record) == 0 {
-		return &fault{what: "the record is empty"}
+		return &recordError{what: "the record is empty"}
 	}
 	if !utf8.Valid(record) {
-		return &fault{what: "not UTF-8", remedy: "convert it"}
+		return &recordError{what: "not UTF-8", remedy: "convert it"}
 	}
 	if d.js != nil && len(layers) == 0 {
 		d.js.raw, d.js.layer, d.js.outer = record, Layer{}, false
@@ -198,14 +198,14 @@ func (d *Records) fill(record []byte, layers []Layer) *fault {
 		return nil
 	}
 	d.cs.raw = record
-	f, more := d.cs.fieldsOf(record)
+	f, more := d.cs.splitRecord(record)
 	switch {
 	case more:
-		return &fault{at: d.cs.open, what: "a quote is never closed", remedy: "close it, or double quotes that are part of a value"}
+		return &recordError{at: d.cs.open, what: "a quote is never closed", remedy: "close it, or double quotes that are part of a value"}
 	case f != nil:
 		return f
 	case len(d.cs.fields) != len(d.cells):
-		return &fault{at: len(record), what: fmt.Sprintf("%d fields where the schema has %d columns", len(d.cs.fields), len(d.cells))}
+		return &recordError{at: len(record), what: fmt.Sprintf("%d fields where the schema has %d columns", len(d.cs.fields), len(d.cells))}
 	}
 	return d.cs.fill(d.cells)
 }

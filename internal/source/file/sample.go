@@ -12,7 +12,7 @@ const maxSampleBytes = 16 << 20
 
 // rowEnd returns the byte that usually ends a row in the sample's format.
 func rowEnd(format Format, sample []byte) byte {
-	if format == JSONL && listed(sample) {
+	if format == JSONL && isNotJSONLines(sample) {
 		return '}'
 	}
 	return '\n'
@@ -23,7 +23,7 @@ func rowEnd(format Format, sample []byte) byte {
 // lines.
 func readSample(r io.Reader, sample []byte, format Format, minLines, lines int, wait time.Duration) (all []byte, whole bool, err error) {
 	var fires <-chan time.Time
-	live, _ := r.(*feed)
+	live, _ := r.(*pipeReader)
 	end := []byte{rowEnd(format, sample)}
 	for have := bytes.Count(sample, end); have < lines && len(sample) <= maxSampleBytes; {
 		if live != nil && fires == nil && have >= minLines {

@@ -28,13 +28,13 @@ type Spool struct {
 	file  *os.File // nil before the first write
 	size  int64
 	limit int64 // maximum size in bytes; 0 until the first file is opened, and -1 if nothing more is kept
-	kept  map[string]*recording
+	kept  map[string]*spooledFile
 }
 
-// recording describes the rows of one file in a Spool.
-type recording struct {
+// spooledFile describes the rows of one file in a Spool.
+type spooledFile struct {
 	info     fs.FileInfo
-	settings settings
+	settings spoolSettings
 	chunks   []spooledChunk
 	rows     int64
 }
@@ -42,14 +42,14 @@ type recording struct {
 // spooledChunk locates a chunk in a Spool's file, where its running hashes precede its encoded rows.
 type spooledChunk struct{ at, sumBytes, bytes int64 }
 
-// settings holds everything apart from a file's bytes that determines its rows.
-type settings struct {
+// spoolSettings holds everything apart from a file's bytes that determines its rows.
+type spoolSettings struct {
 	schema   *arrow.Schema
-	readings []reading
+	readings []parseSettings
 	others   []any
 }
 
-func (t *textRows) settings() settings {
+func (t *textRows) settings() spoolSettings {
 	d, o := t.decision, &t.opts
 	var skipped []string
 	for _, c := range o.Columns {
@@ -57,22 +57,22 @@ func (t *textRows) settings() settings {
 			skipped = append(skipped, c.Name)
 		}
 	}
-	return settings{t.schema, d.readings, []any{
+	return spoolSettings{t.schema, d.readings, []any{
 		d.Format, d.Sheet, d.charset.name, d.charset.cr, d.Dialect, d.names, d.members, d.list, o.FillShort, o.Missing, o.MaxLine, skipped, d.leftOut,
 	}}
 }
 
-func (b *batchRows) settings() settings {
+func (b *batchRows) settings() spoolSettings {
 	var columns []int
 	for _, c := range b.cols {
 		columns = append(columns, c.at)
 	}
-	return settings{schema: b.schema, others: []any{b.format, columns, b.plain.Fingerprint()}}
+	return spoolSettings{schema: b.schema, others: []any{b.format, columns, b.plain.Fingerprint()}}
 }
 
-// covers reports whether a file that has no malformed row under s has the same rows under other.
-func (s settings) covers(other settings) bool {
-	same := func(a, b reading) bool {
+// givesSameRows reports whether a file that has no malformed row under s has the same rows under other.
+func (s spoolSettings) givesSameRows(other spoolSettings) bool {
+	same := func(a, b parseSettings) bool {
 		b.lossless = b.lossless || a.lossless // this setting only rejects values
 		return a == b
 	}
@@ -89,38 +89,38 @@ func (s *Spool) Close() {
 	s.file, s.kept, s.limit = nil, nil, -1
 }
 
-// spooling is the use of a Spool by one reader of a file. The zero value uses none.
-type spooling struct {
-	replay   *replay   // source of all rows; nil if the file has to be parsed
-	queue    queue     // holds the rows of replay
-	recorder *recorder // writes the parsed rows; nil if they are not kept
+// spoolSession is the use of a Spool by one reader of a file. The zero value uses none.
+type spoolSession struct {
+	replay   *spoolReader // source of all rows; nil if the file has to be parsed
+	queue    queue        // holds the rows of replay
+	recorder *spoolWriter // writes the parsed rows; nil if they are not kept
 	mem      memory.Allocator
 }
 
 // open returns the use of s by a reader of the named file. s may be nil, and info is nil unless the file is regular.
-func (s *Spool) open(name string, info fs.FileInfo, now settings, mem memory.Allocator) spooling {
+func (s *Spool) open(name string, info fs.FileInfo, now spoolSettings, mem memory.Allocator) spoolSession {
 	if s == nil || info == nil {
-		return spooling{}
+		return spoolSession{}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if r := s.kept[name]; r != nil && unchanged(r.info, info) && r.settings.covers(now) {
-		from := &replay{recording: r, name: name, file: s.file, decoder: rows.NewDecoder(now.schema, mem)}
-		return spooling{replay: from, queue: queue{from: from}, mem: mem}
+	if r := s.kept[name]; r != nil && unchanged(r.info, info) && r.settings.givesSameRows(now) {
+		from := &spoolReader{spooledFile: r, name: name, file: s.file, decoder: rows.NewDecoder(now.schema, mem)}
+		return spoolSession{replay: from, queue: queue{from: from}, mem: mem}
 	}
 	if s.limit == 0 {
 		free, _, _ := diskspace.Disk(os.TempDir())
 		s.limit = free / 8
 	}
 	if s.size+info.Size() > s.limit {
-		return spooling{}
+		return spoolSession{}
 	}
-	return spooling{recorder: &recorder{spool: s, name: name, recording: recording{info: info, settings: now}}}
+	return spoolSession{recorder: &spoolWriter{spool: s, name: name, spooledFile: spooledFile{info: info, settings: now}}}
 }
 
 // next implements Rows.Next. Unless the Spool has the rows, it gets them from parse, which counts the file's good and
 // bad rows in index.
-func (s *spooling) next(limit int, parse func(limit int) (Chunk, error), index *int64) (Chunk, error) {
+func (s *spoolSession) next(limit int, parse func(limit int) (Chunk, error), index *int64) (Chunk, error) {
 	limit = max(1, limit)
 	if s.replay != nil {
 		return s.queue.next(int64(limit), s.mem)
@@ -168,20 +168,20 @@ func (s *Spool) create() error {
 	if err := os.Remove(f.Name()); err != nil {
 		return errors.Join(err, f.Close())
 	}
-	s.file, s.kept = f, map[string]*recording{}
+	s.file, s.kept = f, map[string]*spooledFile{}
 	return nil
 }
 
-// recorder writes the chunks of one file to a Spool.
-type recorder struct {
-	recording
+// spoolWriter writes the chunks of one file to a Spool.
+type spoolWriter struct {
+	spooledFile
 	spool *Spool
 	name  string
 	buf   []byte
 }
 
 // add writes the next chunk. It returns false if the file's rows cannot be kept.
-func (r *recorder) add(c Chunk) bool {
+func (r *spoolWriter) add(c Chunk) bool {
 	if c.First != r.rows || !c.Rows.Schema().Equal(r.settings.schema) {
 		return false
 	}
@@ -196,18 +196,18 @@ func (r *recorder) add(c Chunk) bool {
 }
 
 // finish makes the rows available, given the number of all rows in the file, good and bad.
-func (r *recorder) finish(all int64) {
+func (r *spoolWriter) finish(all int64) {
 	s := r.spool
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if all == r.rows && s.kept != nil {
-		s.kept[r.name] = &r.recording
+		s.kept[r.name] = &r.spooledFile
 	}
 }
 
-// replay is a chunkSource of the rows that a Spool keeps.
-type replay struct {
-	*recording
+// spoolReader is a chunkSource of the rows that a Spool keeps.
+type spoolReader struct {
+	*spooledFile
 	file    *os.File
 	name    string
 	decoder *rows.Decoder
@@ -215,7 +215,7 @@ type replay struct {
 	index   int64 // number of rows returned
 }
 
-func (r *replay) next() (Chunk, error) {
+func (r *spoolReader) next() (Chunk, error) {
 	if r.done == len(r.chunks) {
 		return Chunk{}, io.EOF
 	}
@@ -234,11 +234,11 @@ func (r *replay) next() (Chunk, error) {
 	return c, nil
 }
 
-func (r *replay) close() { r.decoder.Release() }
+func (r *spoolReader) close() { r.decoder.Release() }
 
-// Replayed returns the share of a text file's rows that rs has returned, if they come from a Spool. The file itself is then
+// SpoolProgress returns the share of a text file's rows that rs has returned, if they come from a Spool. The file itself is then
 // read only at its beginning.
-func Replayed(rs Rows) (share float64, ok bool) {
+func SpoolProgress(rs Rows) (share float64, ok bool) {
 	t, ok := rs.(*textRows)
 	if !ok || t.spooling.replay == nil {
 		return 0, false

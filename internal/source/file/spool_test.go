@@ -31,7 +31,7 @@ func pass(t *testing.T, name string, opts Options, limit int) (events []string, 
 	}
 	defer rs.Close()
 	events = transcript(rs, limit, &events)
-	share, replayed := Replayed(rs)
+	share, replayed := SpoolProgress(rs)
 	if replayed && share != 1 {
 		t.Errorf("a share of %v is replayed at the end", share)
 	}

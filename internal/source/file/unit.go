@@ -39,7 +39,7 @@ func parseAmount(unit string, number parseFunc) parseFunc {
 	return func(b []byte, c *cell) string {
 		rest, u := cutUnit(b)
 		if u != "" && u != unit {
-			return fmt.Sprintf("a number of %s expected, found %s", unit, clip(b))
+			return fmt.Sprintf("a number of %s expected, found %s", unit, quoteTruncated(b))
 		}
 		return number(rest, c)
 	}

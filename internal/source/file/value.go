@@ -30,25 +30,25 @@ func ValueParser(t arrow.DataType, times zone.Column) func(text []byte) (v Value
 	if t.ID() == arrow.LIST || isText(t) {
 		return nil
 	}
-	parse, other := parserOf(t, reading{mark: '.', order: DayFirst}), parserOf(t, reading{mark: ',', order: MonthFirst})
+	parse, other := parserOf(t, parseSettings{mark: '.', order: DayFirst}), parserOf(t, parseSettings{mark: ',', order: MonthFirst})
 	if parse == nil {
 		return nil
 	}
 	parse, other = inZone(parse, t, times), inZone(other, t, times)
 	return func(text []byte) (Value, string) {
 		text = trimSpaces(text)
-		if len(text) == 0 || Missing(t, text) {
+		if len(text) == 0 || IsMissingValue(t, text) {
 			return Value{Null: true}, ""
 		}
 		var c, d cell
 		problem := parse(text, &c)
-		if !numeric(text) { // a plain number always uses a decimal point; only other text can be ambiguous
+		if !hasOnlyNumberChars(text) { // a plain number always uses a decimal point; only other text can be ambiguous
 			switch second := other(text, &d); {
 			case second != "":
 			case problem != "":
 				c, problem = d, ""
 			case c.i != d.i || c.u != d.u || c.f != d.f:
-				return Value{}, fmt.Sprintf("%s has two meanings", clip(text))
+				return Value{}, fmt.Sprintf("%s has two meanings", quoteTruncated(text))
 			}
 		}
 		return Value{Int: c.i * per, Uint: c.u, Float: c.f}, problem
@@ -71,23 +71,23 @@ func inZone(parse func([]byte, *cell) string, t arrow.DataType, times zone.Colum
 	}
 }
 
-// Quoted infers the type of a JSON field whose values may be quoted, as for a column of a file. The zero value has seen
+// QuotedTypeInference infers the type of a JSON field whose values may be quoted, as for a column of a file. The zero value has seen
 // no values.
-type Quoted struct{ e evidence }
+type QuotedTypeInference struct{ e typeEvidence }
 
 // Add adds a value, without its quotes. An infinity fits numbers and times alike.
-func (q *Quoted) Add(text []byte) {
-	if !Infinite(text) {
+func (q *QuotedTypeInference) Add(text []byte) {
+	if !IsInfinity(text) {
 		q.e.base64.Add(text)
-		q.e.text(text)
+		q.e.addText(text)
 	}
 }
 
-// Base64 reports whether the values look like decimals in base64.
-func (q *Quoted) Base64() bool { return q.e.base64.Likely() }
+// LooksLikeBase64 reports whether the values look like decimals in base64.
+func (q *QuotedTypeInference) LooksLikeBase64() bool { return q.e.base64.LooksLikeDecimals() }
 
 // Type returns the type that all values fit, or the type of texts.
-func (q *Quoted) Type() arrow.DataType {
+func (q *QuotedTypeInference) Type() arrow.DataType {
 	t, _ := q.e.decideQuoted()
 	if q.e.comma > 0 { // records are read with a decimal point
 		return arrow.BinaryTypes.String

@@ -61,21 +61,21 @@ func (s *vwScanner) record() ([]byte, int) { return s.raw, s.line }
 
 func (s *vwScanner) scan() error { return scanLine(s.l, &s.raw, &s.line, 0) }
 
-// example holds the part of a line before the features.
-type example struct {
+// vwLinePrefix holds the part of a line before the features.
+type vwLinePrefix struct {
 	label, importance float64
 	labelled, weighed bool
 	tag               []byte
 }
 
 // parse parses the current record and calls f with each feature.
-func (s *vwScanner) parse(f func(space, feature []byte, value float64, valued bool, at int) *fault) (e example, bad *fault) {
+func (s *vwScanner) parse(f func(space, feature []byte, value float64, valued bool, at int) *recordError) (e vwLinePrefix, bad *recordError) {
 	bar := bytes.IndexByte(s.raw, '|')
 	if bar < 0 {
-		return e, &fault{at: len(s.raw), what: "the line has no | before its features"}
+		return e, &recordError{at: len(s.raw), what: "the line has no | before its features"}
 	}
 	var v cell
-	number := parseFloat(64, reading{})
+	number := parseFloat(64, parseSettings{})
 	for i, w := range bytes.Fields(s.raw[:bar]) {
 		at := bytes.Index(s.raw, w)
 		switch {
@@ -83,10 +83,10 @@ func (s *vwScanner) parse(f func(space, feature []byte, value float64, valued bo
 			e.tag = bytes.TrimPrefix(w, []byte("'"))
 			continue
 		case bytes.IndexByte(w, ':') >= 0 || string(w) == "shared":
-			return e, &fault{at: at, what: fmt.Sprintf("label expected, found %s: examples with several labels, or over several lines, are not read", clip(w)), remedy: "write one example with one label a line"}
+			return e, &recordError{at: at, what: fmt.Sprintf("label expected, found %s: examples with several labels, or over several lines, are not read", quoteTruncated(w)), remedy: "write one example with one label a line"}
 		}
 		if what := number(w, &v); what != "" {
-			return e, &fault{at: at, what: "label: " + what}
+			return e, &recordError{at: at, what: "label: " + what}
 		}
 		switch i {
 		case 0:
@@ -110,7 +110,7 @@ func (s *vwScanner) parse(f func(space, feature []byte, value float64, valued bo
 			space = part[:i]
 			if c := bytes.IndexByte(space, ':'); c >= 0 {
 				if what := number(space[c+1:], &v); what != "" {
-					return e, &fault{at: at + 2 + c, what: "weight of a namespace: " + what}
+					return e, &recordError{at: at + 2 + c, what: "weight of a namespace: " + what}
 				}
 				space, weight = space[:c], v.f
 			}
@@ -127,7 +127,7 @@ func (s *vwScanner) parse(f func(space, feature []byte, value float64, valued bo
 			feature, value, valued := part[from:i], weight, weight != 1
 			if c := bytes.LastIndexByte(feature, ':'); c >= 0 {
 				if what := number(feature[c+1:], &v); what != "" {
-					return e, &fault{at: at + 2 + from + c, what: fmt.Sprintf("value of %s: %s", clip(feature[:c]), what)}
+					return e, &recordError{at: at + 2 + from + c, what: fmt.Sprintf("value of %s: %s", quoteTruncated(feature[:c]), what)}
 				}
 				feature, value, valued = feature[:c], weight*v.f, true
 			}
@@ -140,12 +140,12 @@ func (s *vwScanner) parse(f func(space, feature []byte, value float64, valued bo
 	return e, nil
 }
 
-func (s *vwScanner) observe(in *inference) *fault {
+func (s *vwScanner) observe(in *inference) *recordError {
 	if s.seen == nil {
 		s.seen, s.spaces = map[string]*vwColumn{}, map[string]int{}
 	}
 	came := map[string]bool{}
-	e, bad := s.parse(func(space, feature []byte, _ float64, valued bool, _ int) *fault {
+	e, bad := s.parse(func(space, feature []byte, _ float64, valued bool, _ int) *recordError {
 		if !came[string(space)+"|"] {
 			came[string(space)+"|"] = true
 			s.spaces[string(space)]++
@@ -157,7 +157,7 @@ func (s *vwScanner) observe(in *inference) *fault {
 			s.seen[name] = c
 			s.order = append(s.order, name)
 		}
-		c.valued += one(valued)
+		c.valued += boolToInt(valued)
 		c.rows++
 		return nil
 	})
@@ -165,25 +165,25 @@ func (s *vwScanner) observe(in *inference) *fault {
 		return bad
 	}
 	in.rows++
-	in.typed(in.column("label"), arrow.PrimitiveTypes.Float64)
+	in.addTypedValue(in.column("label"), arrow.PrimitiveTypes.Float64)
 	if e.weighed {
-		in.typed(in.column("importance"), arrow.PrimitiveTypes.Float64)
+		in.addTypedValue(in.column("importance"), arrow.PrimitiveTypes.Float64)
 	}
 	if len(e.tag) > 0 {
-		in.typed(in.column("tag"), arrow.BinaryTypes.String)
+		in.addTypedValue(in.column("tag"), arrow.BinaryTypes.String)
 	}
 	return nil
 }
 
-// settle adds the feature columns to the inference. It is called after observe has seen all sample rows.
-func (s *vwScanner) settle(in *inference) {
+// addFeatureColumns adds the feature columns to the inference. It is called after observe has seen all sample rows.
+func (s *vwScanner) addFeatureColumns(in *inference) {
 	lists := map[string]bool{} // namespaces that need a list column; true if their features have values
 	var spaces []string
 	for _, name := range s.order {
 		c := s.seen[name]
 		_, feature, _ := strings.Cut(name, "|")
 		if c.valued == c.rows && 2*c.rows >= s.spaces[c.space] && feature != "" {
-			in.typed(in.column(vwName(c.space, feature)), arrow.PrimitiveTypes.Float64)
+			in.addTypedValue(in.column(vwName(c.space, feature)), arrow.PrimitiveTypes.Float64)
 			continue
 		}
 		if _, there := lists[c.space]; !there {
@@ -192,9 +192,9 @@ func (s *vwScanner) settle(in *inference) {
 		lists[c.space] = lists[c.space] || c.valued > 0
 	}
 	for _, space := range spaces {
-		in.typed(in.column(vwName(space, "")), arrow.ListOf(arrow.BinaryTypes.String))
+		in.addTypedValue(in.column(vwName(space, "")), arrow.ListOf(arrow.BinaryTypes.String))
 		if lists[space] {
-			in.typed(in.column(vwName(space, "")+".values"), arrow.ListOf(arrow.PrimitiveTypes.Float64))
+			in.addTypedValue(in.column(vwName(space, "")+".values"), arrow.ListOf(arrow.PrimitiveTypes.Float64))
 		}
 	}
 }
@@ -230,34 +230,34 @@ func (s *vwScanner) bind(cols []column) error {
 	return nil
 }
 
-func (s *vwScanner) fill(cells []cell) *fault {
+func (s *vwScanner) fill(cells []cell) *recordError {
 	for i := range cells {
 		cells[i].reset()
 		cells[i].null = !slices.Contains([]arrow.Type{arrow.LIST, arrow.FLOAT64}, s.cols[i].typ.ID())
 		cells[i].f = 0
 	}
-	e, bad := s.parse(func(space, feature []byte, value float64, valued bool, at int) *fault {
+	e, bad := s.parse(func(space, feature []byte, value float64, valued bool, at int) *recordError {
 		s.key = append(s.key[:0], space...)
 		if len(space) > 0 {
 			s.key = append(s.key, '.')
 		}
 		s.key = append(s.key, feature...)
-		if i, ok := s.numbers[str(s.key)]; ok && valued {
+		if i, ok := s.numbers[unsafeString(s.key)]; ok && valued {
 			cells[i].f += value
 			return nil
 		}
 		if len(space) == 0 {
 			space = []byte(vwNoName)
 		}
-		i, ok := s.lists[str(space)]
+		i, ok := s.lists[unsafeString(space)]
 		if !ok {
-			return &fault{at: at, what: fmt.Sprintf("feature %s has no column", clip(s.key)), remedy: "include rows with this namespace near the beginning of the file"}
+			return &recordError{at: at, what: fmt.Sprintf("feature %s has no column", quoteTruncated(s.key)), remedy: "include rows with this namespace near the beginning of the file"}
 		}
 		cells[i].texts = append(cells[i].texts, feature)
-		if k, ok := s.values[str(space)]; ok {
+		if k, ok := s.values[unsafeString(space)]; ok {
 			cells[k].floats = append(cells[k].floats, value)
 		} else if value != 1 {
-			return &fault{at: at, what: fmt.Sprintf("feature %s has a value, but this namespace's features had none in the first rows", clip(s.key)), remedy: "include features with values near the beginning of the file"}
+			return &recordError{at: at, what: fmt.Sprintf("feature %s has a value, but this namespace's features had none in the first rows", quoteTruncated(s.key)), remedy: "include features with values near the beginning of the file"}
 		}
 		return nil
 	})

@@ -27,7 +27,7 @@ func NewWriter(w io.Writer, f Format, schema *arrow.Schema, newParquet func(io.W
 	case f == CSV:
 		c := &csvWriter{w: csv.NewWriter(w)}
 		for _, field := range schema.Fields() {
-			c.line = append(c.line, inert(field.Name))
+			c.line = append(c.line, escapeFormula(field.Name))
 		}
 		return c, c.w.Write(c.line)
 	case f == Arrow:
@@ -39,7 +39,7 @@ func NewWriter(w io.Writer, f Format, schema *arrow.Schema, newParquet func(io.W
 }
 
 // csvWriter writes CSV that reads back as the same values: a null is an empty field, and times are RFC 3339. The
-// exception is text that a spreadsheet would evaluate; see inert.
+// exception is text that a spreadsheet would evaluate; see escapeFormula.
 type csvWriter struct {
 	w    *csv.Writer
 	line []string
@@ -49,9 +49,9 @@ type csvWriter struct {
 func (c *csvWriter) Write(rec arrow.RecordBatch) error {
 	for i := range int(rec.NumRows()) {
 		for k, col := range rec.Columns() {
-			c.line[k] = c.text(col, i)
+			c.line[k] = c.formatCell(col, i)
 			if !arrow.IsFloating(col.DataType().ID()) { // floats are not escaped, so that -Inf stays a number
-				c.line[k] = inert(c.line[k])
+				c.line[k] = escapeFormula(c.line[k])
 			}
 		}
 		if err := c.w.Write(c.line); err != nil {
@@ -61,7 +61,7 @@ func (c *csvWriter) Write(rec arrow.RecordBatch) error {
 	return nil
 }
 
-func (c *csvWriter) text(col arrow.Array, i int) string {
+func (c *csvWriter) formatCell(col arrow.Array, i int) string {
 	if col.IsNull(i) {
 		return ""
 	}
@@ -78,8 +78,8 @@ func (c *csvWriter) text(col arrow.Array, i int) string {
 // signedNumber matches text that starts like a formula and that a spreadsheet reads as a number.
 var signedNumber = regexp.MustCompile(`^ *[-+]([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)? *$`)
 
-// inert puts an apostrophe before text that a spreadsheet could take for a formula. Some spreadsheets skip leading spaces.
-func inert(text string) string {
+// escapeFormula puts an apostrophe before text that a spreadsheet could take for a formula. Some spreadsheets skip leading spaces.
+func escapeFormula(text string) string {
 	if s := strings.TrimLeft(text, " "); s == "" || !strings.Contains("=+-@\t\r\n", s[:1]) || signedNumber.MatchString(text) {
 		return text
 	}

@@ -35,7 +35,7 @@ const (
 	headerSize = 40
 )
 
-// New encodes f without its first offset and checksum, which Seal adds. The offset is not yet known when rows are
+// New encodes f without its first offset and checksum, which SetOffsetAndChecksum adds. The offset is not yet known when rows are
 // encoded, and may change when an append is retried. The body comes last, so a caller may append it to the result.
 func New(f Frame) []byte {
 	pad := -len(f.Key) & 7
@@ -50,8 +50,8 @@ func New(f Frame) []byte {
 	return append(b, f.Body...)
 }
 
-// Seal writes the first offset and the checksum.
-func Seal(b []byte, first int64) {
+// SetOffsetAndChecksum writes the first offset and the checksum.
+func SetOffsetAndChecksum(b []byte, first int64) {
 	binary.LittleEndian.PutUint64(b[16:], uint64(first))
 	binary.LittleEndian.PutUint64(b[8:], checksum(b))
 }
@@ -61,7 +61,7 @@ func checksum(b []byte) uint64 {
 	return xxh3.HashSeed(b[16:], binary.LittleEndian.Uint64(b))
 }
 
-// Parse decodes a frame written by New and Seal. The result shares memory with b. Any other input returns
+// Parse decodes a frame written by New and SetOffsetAndChecksum. The result shares memory with b. Any other input returns
 // tidemill.ErrCorrupt.
 func Parse(b []byte) (Frame, error) {
 	f, err := parse(b)
@@ -105,10 +105,10 @@ func parse(b []byte) (f Frame, err error) {
 	return f, nil
 }
 
-// Torn returns the offset range stated in the header of a frame whose checksum does not match. ok is false if the
+// CorruptFrameRange returns the offset range stated in the header of a frame whose checksum does not match. ok is false if the
 // header is implausible. The range may itself be damaged, so callers should prefer the first offset of the next frame,
 // if there is one.
-func Torn(b []byte) (first, next int64, ok bool) {
+func CorruptFrameRange(b []byte) (first, next int64, ok bool) {
 	if len(b) < headerSize || b[0] != magic || b[1] != version {
 		return 0, 0, false
 	}

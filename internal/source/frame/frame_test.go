@@ -21,7 +21,7 @@ func TestFrameRoundTrip(t *testing.T) {
 			Body:        rapid.SliceOf(rapid.Byte()).Draw(rt, "body"),
 		}
 		b := New(f)
-		Seal(b, f.First)
+		SetOffsetAndChecksum(b, f.First)
 		got, err := Parse(b)
 		if err != nil {
 			rt.Fatal(err)
@@ -48,13 +48,13 @@ func TestFrameRoundTrip(t *testing.T) {
 func FuzzFrame(f *testing.F) {
 	for _, key := range []string{"", "a/1"} {
 		b := New(Frame{Rows: 2, Fingerprint: 3, Mark: 4, Key: key, Body: []byte("12345678")})
-		Seal(b, 7)
+		SetOffsetAndChecksum(b, 7)
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) >= headerSize {
 			// Fix the checksum, so that the input reaches the rest of the parser.
-			Seal(b, int64(b[16]))
+			SetOffsetAndChecksum(b, int64(b[16]))
 		}
 		got, err := Parse(b)
 		if err != nil {

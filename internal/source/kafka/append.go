@@ -50,7 +50,7 @@ func (p *partition) acquireProducer(ctx context.Context) (prod *kgo.Client, fres
 		c.Close()
 		return nil, false, wrap(err, "append to %v", p)
 	}
-	if err := s.check(); err != nil {
+	if err := s.checkOpen(); err != nil {
 		c.Close()
 		return nil, false, err
 	}
@@ -75,9 +75,9 @@ func (p *partition) closeProducer(prod *kgo.Client) {
 	}
 }
 
-// transact writes records in one transaction. After an error of class tidemill.ErrInvalid or ErrDenied, the transaction
+// writeTransaction writes records in one transaction. After an error of class tidemill.ErrInvalid or ErrDenied, the transaction
 // was not committed. After any other error, its outcome is unknown.
-func (p *partition) transact(ctx context.Context, prod *kgo.Client, records ...*kgo.Record) error {
+func (p *partition) writeTransaction(ctx context.Context, prod *kgo.Client, records ...*kgo.Record) error {
 	// The client waits for replies to requests in flight even after its context ends, so close it to interrupt the
 	// wait.
 	stop := context.AfterFunc(ctx, prod.Close)
@@ -89,7 +89,7 @@ func (p *partition) transact(ctx context.Context, prod *kgo.Client, records ...*
 		return err
 	}
 	if err := prod.EndTransaction(ctx, kgo.TryCommit); err != nil {
-		if kind := kindOf(err); errors.Is(kind, tidemill.ErrInvalid) || errors.Is(kind, tidemill.ErrDenied) {
+		if kind := errorKind(err); errors.Is(kind, tidemill.ErrInvalid) || errors.Is(kind, tidemill.ErrDenied) {
 			// The brokers already have the records, so report the outcome as unknown.
 			return fmt.Errorf("%w: %w", tidemill.ErrUnavailable, err)
 		}
@@ -98,9 +98,9 @@ func (p *partition) transact(ctx context.Context, prod *kgo.Client, records ...*
 	return nil
 }
 
-// lead runs the callback f as the partition's only writer. It takes the append lock, acquires the producer and brings
+// runAsSoleWriter runs the callback f as the partition's only writer. It takes the append lock, acquires the producer and brings
 // the index up to date. It retries f after transient errors, such as a lost reply or a takeover by another producer.
-func (p *partition) lead(ctx context.Context, f func(prod *kgo.Client) error) error {
+func (p *partition) runAsSoleWriter(ctx context.Context, f func(prod *kgo.Client) error) error {
 	select {
 	case <-p.turn:
 		defer func() { p.turn <- struct{}{} }()
@@ -108,7 +108,7 @@ func (p *partition) lead(ctx context.Context, f func(prod *kgo.Client) error) er
 		return wrap(ctx.Err(), "append to %v", p)
 	}
 	for wait := (retry.Backoff{First: 5 * time.Millisecond, Most: time.Second}); ; {
-		err := p.t.alive(ctx)
+		err := p.t.checkExists(ctx)
 		if err == nil {
 			err = p.tryLead(ctx, f)
 		}
@@ -160,7 +160,7 @@ func isFenced(err error) bool {
 }
 
 // withLock calls f while holding the index's lock, without refreshing the index. The caller must be the partition's
-// only writer (see the method partition.lead), so the index is already current.
+// only writer (see the method partition.runAsSoleWriter), so the index is already current.
 func (x *index) withLock(ctx context.Context, f func() error) error {
 	select {
 	case <-x.busy:
@@ -197,7 +197,7 @@ func (t *arrowTopic) append(ctx context.Context, p int, rs arrow.RecordBatch, ke
 	if err != nil {
 		return tidemill.Range{}, err
 	}
-	a := &attempt{p: part, mark: t.s.cfg.Rand(), write: write}
+	a := &pendingAppend{p: part, mark: t.s.cfg.Rand(), write: write}
 	if a.key, err = source.AppendKey(key); err != nil {
 		return tidemill.Range{}, err
 	}
@@ -208,14 +208,14 @@ func (t *arrowTopic) append(ctx context.Context, p int, rs arrow.RecordBatch, ke
 	}
 	var got tidemill.Range
 	try := func(prod *kgo.Client) (err error) {
-		got, err = a.run(ctx, prod)
+		got, err = a.tryStore(ctx, prod)
 		return err
 	}
-	err = part.lead(ctx, try)
+	err = part.runAsSoleWriter(ctx, try)
 	if write != "" && (errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge)) {
 		t.s.cfg.Logger.Warn("the message is too large with its row numbers; storing it without them", "partition", part.String(), "err", err)
 		a.write = ""
-		err = part.lead(ctx, try)
+		err = part.runAsSoleWriter(ctx, try)
 	}
 	if err != nil {
 		return tidemill.Range{}, wrap(err, "append to %v", part)
@@ -223,8 +223,8 @@ func (t *arrowTopic) append(ctx context.Context, p int, rs arrow.RecordBatch, ke
 	return got, nil
 }
 
-// attempt holds the state of one Append call across its retries.
-type attempt struct {
+// pendingAppend holds the state of one Append call across its retries.
+type pendingAppend struct {
 	p              *partition
 	key            source.Key
 	mark           uint64
@@ -234,16 +234,16 @@ type attempt struct {
 	unacknowledged []int64 // offsets at which unacknowledged tries may have stored the rows
 }
 
-func (a *attempt) encode(ctx context.Context, rs arrow.RecordBatch) error {
+func (a *pendingAppend) encode(ctx context.Context, rs arrow.RecordBatch) error {
 	t := a.p.t
-	fitter, print := t.fit()
+	fitter, print := t.currentFitter()
 	fit, err := fitter.Fit(rs)
 	if errors.Is(err, tidemill.ErrInvalid) {
 		// Another process may have added the columns.
 		if rerr := t.refresh(ctx); rerr != nil {
 			return rerr
 		}
-		fitter, print = t.fit()
+		fitter, print = t.currentFitter()
 		fit, err = fitter.Fit(rs)
 	}
 	if err != nil {
@@ -259,9 +259,9 @@ func (a *attempt) encode(ctx context.Context, rs arrow.RecordBatch) error {
 	return nil
 }
 
-// run makes one attempt to store the rows of the append. The caller must be the partition's only writer, which the
-// method partition.lead ensures.
-func (a *attempt) run(ctx context.Context, prod *kgo.Client) (tidemill.Range, error) {
+// tryStore makes one attempt to store the rows of the append. The caller must be the partition's only writer, which the
+// method partition.runAsSoleWriter ensures.
+func (a *pendingAppend) tryStore(ctx context.Context, prod *kgo.Client) (tidemill.Range, error) {
 	x := a.p.index
 	var next int64
 	var last lastKey
@@ -278,7 +278,7 @@ func (a *attempt) run(ctx context.Context, prod *kgo.Client) (tidemill.Range, er
 		last.Number = -1
 	}
 	if a.key.Number >= 0 && a.key.Number <= last.Number {
-		r, err := a.p.rangeOf(ctx, last, a.key)
+		r, err := a.p.offsetsForKey(ctx, last, a.key)
 		if err != nil {
 			err = errors.Join(err, errUntouched)
 		}
@@ -287,7 +287,7 @@ func (a *attempt) run(ctx context.Context, prod *kgo.Client) (tidemill.Range, er
 	if r, ok, err := a.findStored(ctx, next); ok || err != nil {
 		return r, err
 	}
-	if err := a.key.Follows(a.p.t.name, a.p.p, last.Number); err != nil {
+	if err := a.key.CheckFollows(a.p.t.name, a.p.p, last.Number); err != nil {
 		return tidemill.Range{}, errors.Join(err, errUntouched)
 	}
 	r := tidemill.Range{First: next, Next: next + a.rows}
@@ -296,8 +296,8 @@ func (a *attempt) run(ctx context.Context, prod *kgo.Client) (tidemill.Range, er
 	}
 	// Each try gets its own copy, because the client of an earlier try may still use its bytes.
 	data := slices.Clone(a.data)
-	frame.Seal(data, r.First)
-	entry, err := x.entry(a.key.Prefix, a.key.Number, r)
+	frame.SetOffsetAndChecksum(data, r.First)
+	entry, err := x.appendRecordFor(a.key.Prefix, a.key.Number, r)
 	if err != nil {
 		return r, err
 	}
@@ -305,7 +305,7 @@ func (a *attempt) run(ctx context.Context, prod *kgo.Client) (tidemill.Range, er
 	if a.write != "" {
 		record.Headers = []kgo.RecordHeader{{Key: source.WriteHeader, Value: []byte(a.write)}}
 	}
-	if err := a.p.transact(ctx, prod, record, entry); err != nil {
+	if err := a.p.writeTransaction(ctx, prod, record, entry); err != nil {
 		if !slices.Contains(a.unacknowledged, r.First) {
 			a.unacknowledged = append(a.unacknowledged, r.First)
 		}
@@ -316,20 +316,20 @@ func (a *attempt) run(ctx context.Context, prod *kgo.Client) (tidemill.Range, er
 
 // findStored checks whether an unacknowledged try of this append was committed. The transactional id has been taken
 // again since, so no earlier try can still commit.
-func (a *attempt) findStored(ctx context.Context, next int64) (tidemill.Range, bool, error) {
+func (a *pendingAppend) findStored(ctx context.Context, next int64) (tidemill.Range, bool, error) {
 	for _, at := range a.unacknowledged {
 		if at >= next {
 			continue // nothing was stored at that offset
 		}
-		from, err := a.p.find(ctx, at)
+		from, err := a.p.findKafkaOffset(ctx, at)
 		if err != nil {
 			return tidemill.Range{}, false, err
 		}
-		_, end, err := a.p.t.s.c.settled(ctx, a.p.t.name, a.p.p)
+		_, end, err := a.p.t.s.c.awaitCommittedRange(ctx, a.p.t.name, a.p.p)
 		if err != nil {
 			return tidemill.Range{}, false, err
 		}
-		_, f, found, err := a.p.probe(ctx, from, end)
+		_, f, found, err := a.p.firstFrameIn(ctx, from, end)
 		if err != nil {
 			return tidemill.Range{}, false, err
 		}
@@ -345,14 +345,14 @@ func (a *attempt) findStored(ctx context.Context, next int64) (tidemill.Range, b
 	return tidemill.Range{}, false, nil
 }
 
-// rangeOf returns the offsets at which an earlier append with this key stored its rows. The argument last describes the
-// newest append with the same key prefix, and the key's number must not exceed its number. For an older key, rangeOf
+// offsetsForKey returns the offsets at which an earlier append with this key stored its rows. The argument last describes the
+// newest append with the same key prefix, and the key's number must not exceed its number. For an older key, offsetsForKey
 // scans the log from the beginning.
-func (p *partition) rangeOf(ctx context.Context, last lastKey, key source.Key) (tidemill.Range, error) {
+func (p *partition) offsetsForKey(ctx context.Context, last lastKey, key source.Key) (tidemill.Range, error) {
 	if key.Number == last.Number {
 		return last.Rows, nil
 	}
-	start, end, err := p.t.s.c.settled(ctx, p.t.name, p.p)
+	start, end, err := p.t.s.c.awaitCommittedRange(ctx, p.t.name, p.p)
 	if err != nil {
 		return tidemill.Range{}, err
 	}
@@ -384,12 +384,12 @@ func (p *partition) rangeOf(ctx context.Context, last lastKey, key source.Key) (
 	return got, key.OutOfOrder(p.t.name, p.p, last.Number)
 }
 
-// edit replaces the topic's metadata record in the index with the result of f. It acts as the only writer of partition
+// updateMetadata replaces the topic's metadata record in the index with the result of f. It acts as the only writer of partition
 // 0 while it does so. f may be called several times.
-func (t *arrowTopic) edit(ctx context.Context, f func(old *record) (*record, error)) error {
+func (t *arrowTopic) updateMetadata(ctx context.Context, f func(old *topicRecord) (*topicRecord, error)) error {
 	p, x := t.zero, t.zero.index
-	return p.lead(ctx, func(prod *kgo.Client) error {
-		var old *record
+	return p.runAsSoleWriter(ctx, func(prod *kgo.Client) error {
+		var old *topicRecord
 		if err := x.withLock(ctx, func() error { old = x.topicRec; return nil }); err != nil {
 			return errors.Join(err, errUntouched)
 		}
@@ -403,31 +403,31 @@ func (t *arrowTopic) edit(ctx context.Context, f func(old *record) (*record, err
 				return fmt.Errorf("encode the record of topic %q: %w", t.name, err)
 			}
 			r := &kgo.Record{Topic: x.topic, Partition: 0, Key: []byte(keyTopic), Value: v}
-			if err := p.transact(ctx, prod, r); err != nil {
+			if err := p.writeTransaction(ctx, prod, r); err != nil {
 				return wrap(err, "write the record of topic %q", t.name)
 			}
 			if err := x.withLock(context.WithoutCancel(ctx), func() error { return x.apply(r) }); err != nil {
 				return err
 			}
 		}
-		if !t.owns(next) {
+		if !t.isOwnRecord(next) {
 			return nil
 		}
 		return t.applyRecord(next)
 	})
 }
 
-// begin writes the metadata record of a new topic to its index, unless there already is one. The result stale is true
+// initMetadata writes the metadata record of a new topic to its index, unless there already is one. The result stale is true
 // if the index belongs to an earlier topic of the same name.
-func (t *arrowTopic) begin(ctx context.Context, data, ix meta, schema schemaEdit) (stale bool, err error) {
-	err = t.edit(ctx, func(old *record) (*record, error) {
+func (t *arrowTopic) initMetadata(ctx context.Context, data, ix topicMetadata, schema schemaEdit) (stale bool, err error) {
+	err = t.updateMetadata(ctx, func(old *topicRecord) (*topicRecord, error) {
 		switch {
 		case old == nil && len(data.leaders) == len(ix.leaders):
-			return &record{Topic: t.newName(), Partitions: len(data.leaders), Schemas: []schemaEdit{schema}}, nil
+			return &topicRecord{Topic: t.newName(), Partitions: len(data.leaders), Schemas: []schemaEdit{schema}}, nil
 		case old == nil:
 			stale = true
-			return &record{}, errStale
-		case !t.owns(old):
+			return &topicRecord{}, errStale
+		case !t.isOwnRecord(old):
 			stale = true
 		}
 		return old, nil
@@ -439,16 +439,16 @@ var errStale = fmt.Errorf("the index belongs to an earlier topic: %w", tidemill.
 
 // adoptRecord updates the handle's partitions and schemas from the metadata record r. It returns tidemill.ErrNotFound
 // if r belongs to another topic.
-func (t *arrowTopic) adoptRecord(r *record) error {
-	if !t.owns(r) {
-		return gone(t.name)
+func (t *arrowTopic) adoptRecord(r *topicRecord) error {
+	if !t.isOwnRecord(r) {
+		return topicDeletedError(t.name)
 	}
 	return t.applyRecord(r)
 }
 
 // Evolve implements source.Topic.
 func (t *arrowTopic) Evolve(ctx context.Context, schema *arrow.Schema) error {
-	return t.edit(ctx, func(old *record) (*record, error) {
+	return t.updateMetadata(ctx, func(old *topicRecord) (*topicRecord, error) {
 		if err := t.adoptRecord(old); err != nil {
 			return nil, err
 		}
@@ -473,7 +473,7 @@ func (t *arrowTopic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 // Grow implements source.Topic. It updates the topic's record last. Partitions added before a crash therefore stay
 // unused, and the next call completes the operation.
 func (t *arrowTopic) Grow(ctx context.Context, partitions int) error {
-	return t.edit(ctx, func(old *record) (*record, error) {
+	return t.updateMetadata(ctx, func(old *topicRecord) (*topicRecord, error) {
 		if err := t.adoptRecord(old); err != nil {
 			return nil, err
 		}
@@ -481,7 +481,7 @@ func (t *arrowTopic) Grow(ctx context.Context, partitions int) error {
 			return old, err
 		}
 		for _, name := range []string{t.name + indexSuffix, t.name} {
-			if err := t.s.c.grow(ctx, name, partitions); err != nil {
+			if err := t.s.c.growPartitions(ctx, name, partitions); err != nil {
 				return nil, err
 			}
 		}

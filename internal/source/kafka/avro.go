@@ -22,7 +22,7 @@ type avroType struct {
 	elem    *avroType   // element type, for an array or a map
 	fields  []avroField // fields of a record type
 	of      []*avroType // alternative types of a union
-	shape   *shape      // the type's shape, cached by the method describe
+	shape   *dataType   // the type's shape, cached by the method describe
 
 	name    string         // full name of a record, enum or fixed type
 	aliases []string       // former names of a record type
@@ -44,12 +44,12 @@ type avroSchema struct {
 }
 
 func (s *avroSchema) pick([]byte) (recordType, int, error) { return s, 0, nil }
-func (s *avroSchema) describe() *shape                     { return s.root.shape }
+func (s *avroSchema) describe() *dataType                  { return s.root.shape }
 func (s *avroSchema) fullName() string                     { return s.root.name }
 func (s *avroSchema) name() string                         { return s.root.name[strings.LastIndexByte(s.root.name, '.')+1:] }
 
-// branch returns the type that a value of a union has, and the rest of its bytes. A null is skipped like a tombstone.
-func (s *avroSchema) branch(value []byte) (recordType, []byte, error) {
+// unionBranch returns the type that a value of a union has, and the rest of its bytes. A null is skipped like a tombstone.
+func (s *avroSchema) unionBranch(value []byte) (recordType, []byte, error) {
 	i, n := binary.Varint(value)
 	if n <= 0 || i < 0 || i >= int64(len(s.branches)) {
 		return nil, nil, fmt.Errorf("it does not begin with the index of one of the union's %d branches", len(s.branches))
@@ -79,7 +79,7 @@ func (s *avroSchema) record(name string) (recordType, error) {
 		}
 		names = append(names, t.fullName())
 	}
-	return nil, tidemill.Invalid("the Avro schema has no record %q", "it has "+abbreviate(names), name)
+	return nil, tidemill.Invalid("the Avro schema has no record %q", "it has "+joinFirstNames(names), name)
 }
 
 // Limits on the size of a schema, far above those of any realistic schema.
@@ -120,11 +120,11 @@ func newAvroParser(current bool) *avroParser {
 
 // record parses the schema of whole records.
 func (p *avroParser) record(text string) (*avroSchema, error) {
-	t, err := p.text(text)
+	t, err := p.parseText(text)
 	if err != nil {
 		return nil, err
 	}
-	hasRecord := slices.ContainsFunc(t.branches(), func(b *avroType) bool { return b.kind == "record" })
+	hasRecord := slices.ContainsFunc(t.nonNullBranches(), func(b *avroType) bool { return b.kind == "record" })
 	if !hasRecord && p.keys {
 		t = &avroType{kind: "record", fields: []avroField{{name: "value", t: t}}}
 	} else if !hasRecord || t.kind != "record" && !p.current {
@@ -139,13 +139,13 @@ func (p *avroParser) record(text string) (*avroSchema, error) {
 	return s, nil
 }
 
-// define parses a referenced schema, so that later schemas can use its named types.
-func (p *avroParser) define(text string) error {
-	_, err := p.text(text)
+// addReferencedSchema parses a referenced schema, so that later schemas can use its named types.
+func (p *avroParser) addReferencedSchema(text string) error {
+	_, err := p.parseText(text)
 	return err
 }
 
-func (p *avroParser) text(text string) (*avroType, error) {
+func (p *avroParser) parseText(text string) (*avroType, error) {
 	var v any
 	d := json.NewDecoder(strings.NewReader(text))
 	d.UseNumber() // a default may have 64 bits
@@ -186,17 +186,17 @@ func (p *avroParser) parse(v any, space string, depth int) (*avroType, error) {
 		}
 		return t, nil
 	case map[string]any:
-		return p.complex(v, space, depth)
+		return p.parseComplexType(v, space, depth)
 	}
 	return nil, fmt.Errorf("%v is not a type", v)
 }
 
-func text(m map[string]any, key string) string {
+func stringMember(m map[string]any, key string) string {
 	s, _ := m[key].(string)
 	return s
 }
 
-func number(m map[string]any, key string) (float64, bool) {
+func numberMember(m map[string]any, key string) (float64, bool) {
 	n, _ := m[key].(json.Number)
 	x, err := n.Float64()
 	return x, err == nil
@@ -212,7 +212,7 @@ func aliasesOf(m map[string]any) (names []string) {
 	return names
 }
 
-func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroType, error) {
+func (p *avroParser) parseComplexType(m map[string]any, space string, depth int) (*avroType, error) {
 	kind, isName := m["type"].(string)
 	if !isName {
 		if m["type"] == nil {
@@ -220,17 +220,17 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 		}
 		return p.parse(m["type"], space, depth+1)
 	}
-	t := &avroType{kind: kind, logical: text(m, "logicalType"), connect: text(m, "connect.name"), source: m}
-	if scale, ok := number(m, "scale"); ok {
+	t := &avroType{kind: kind, logical: stringMember(m, "logicalType"), connect: stringMember(m, "connect.name"), source: m}
+	if scale, ok := numberMember(m, "scale"); ok {
 		t.scale = int(max(-maxDecimal-1, min(scale, maxDecimal+1)))
 	}
 	full := ""
 	if kind == "record" || kind == "error" || kind == "enum" || kind == "fixed" {
-		name := text(m, "name")
+		name := stringMember(m, "name")
 		if name == "" {
 			return nil, fmt.Errorf("a %s has no name", kind)
 		}
-		if ns := text(m, "namespace"); ns != "" {
+		if ns := stringMember(m, "namespace"); ns != "" {
 			space = ns
 		}
 		full = name
@@ -254,7 +254,7 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 		seen := map[string]bool{}
 		for _, f := range list {
 			fm, _ := f.(map[string]any)
-			name := text(fm, "name")
+			name := stringMember(fm, "name")
 			if name == "" || seen[name] {
 				return nil, fmt.Errorf("record %q has a field with a missing or duplicate name", full)
 			}
@@ -281,7 +281,7 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 			return nil, fmt.Errorf("enum %q has no symbols", full)
 		}
 	case "fixed":
-		size, ok := number(m, "size")
+		size, ok := numberMember(m, "size")
 		if !ok || size < 0 || size > maxAvroBytes || size != float64(int64(size)) {
 			return nil, fmt.Errorf("fixed %q has no size", full)
 		}
@@ -306,37 +306,37 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 	return t, nil
 }
 
-// branches returns the types that a value of t can have, other than null.
-func (t *avroType) branches() []*avroType {
+// nonNullBranches returns the types that a value of t can have, other than null.
+func (t *avroType) nonNullBranches() []*avroType {
 	if t.kind != "union" {
 		return []*avroType{t}
 	}
 	return slices.DeleteFunc(slices.Clone(t.of), func(b *avroType) bool { return b.kind == "null" })
 }
 
-var avroKinds = map[string]kind{
+var avroKinds = map[string]valueKind{
 	"boolean": kindBool, "int": kindInt32, "long": kindInt64, "float": kindFloat32, "double": kindFloat64, "string": kindText, "enum": kindText,
 	"bytes": kindBytes, "fixed": kindBytes, "record": kindRecord,
 }
 
 // describe returns the shape of t. The first call computes and caches it, along with the shapes of nested types.
-func (t *avroType) describe() *shape {
+func (t *avroType) describe() *dataType {
 	if t.shape != nil {
 		return t.shape
 	}
-	if of := t.branches(); t.kind == "union" && len(of) == 1 {
+	if of := t.nonNullBranches(); t.kind == "union" && len(of) == 1 {
 		t.shape = of[0].describe()
 		return t.shape
 	}
-	s := &shape{kind: avroKinds[t.kind], name: cmp.Or(t.logical, t.kind), local: isLocalTime(t.logical) || isLocalTime(t.connect)}
+	s := &dataType{kind: avroKinds[t.kind], name: cmp.Or(t.logical, t.kind), local: isLocalTime(t.logical) || isLocalTime(t.connect)}
 	t.shape = s
 	switch unit := cmp.Or(timeUnit(t.logical), timeUnit(t.connect)); {
 	case t.kind == "union":
-		s.kind, s.name = numberKind(t.branches()), "union of several types"
+		s.kind, s.name = numberKind(t.nonNullBranches()), "union of several types"
 	case t.kind == "array":
 		item := t.elem.describe()
 		s.name = "array of " + item.name
-		if len(t.elem.branches()) == 1 {
+		if len(t.elem.nonNullBranches()) == 1 {
 			s.kind = listOf(item.kind)
 		}
 		if t.elem.kind == "string" {
@@ -349,10 +349,10 @@ func (t *avroType) describe() *shape {
 		s.kind, s.scale = kindDecimal, anyScale
 	case s.kind == kindRecord:
 		for _, f := range t.fields {
-			s.fields = append(s.fields, field{name: f.name, aliases: f.aliases, shape: f.t.describe(), fill: f.filler()})
+			s.fields = append(s.fields, field{name: f.name, aliases: f.aliases, shape: f.t.describe(), fill: f.defaultValueFunc()})
 		}
 	case s.kind == kindBytes && t.logical == "decimal":
-		precision, _ := number(t.source, "precision")
+		precision, _ := numberMember(t.source, "precision")
 		s.kind, s.scale, s.wide = kindDecimal, t.scale, isWide(t.scale, int64(precision))
 	case t.kind == "fixed" && t.logical == "uuid" && t.size == 16:
 		s.kind = kindText
@@ -371,7 +371,7 @@ func (t *avroType) isVariableDecimal() bool {
 }
 
 // numberKind returns the kind that can hold the values of all the types, or kindNone if any type is not a plain number.
-func numberKind(types []*avroType) (k kind) {
+func numberKind(types []*avroType) (k valueKind) {
 	for _, t := range types {
 		switch t.describe().kind {
 		case kindInt32, kindInt64:
@@ -389,7 +389,7 @@ func numberKind(types []*avroType) (k kind) {
 // and types must not change, since such jobs have been trained on them.
 func (s *avroSchema) flatColumns() (columns []tidemill.ColumnSpec) {
 	for _, f := range s.root.fields {
-		of := f.t.branches()
+		of := f.t.nonNullBranches()
 		if len(of) != 1 {
 			continue
 		}
@@ -402,7 +402,7 @@ func (s *avroSchema) flatColumns() (columns []tidemill.ColumnSpec) {
 		case t.kind == "array" && (t.elem.kind != "long" || t.elem.logical == ""):
 			k = listOf(avroKinds[t.elem.kind])
 		}
-		if name := (&shape{kind: k}).columnType(); name != "" {
+		if name := (&dataType{kind: k}).columnType(); name != "" {
 			columns = append(columns, tidemill.ColumnSpec{Name: f.name, Type: name})
 		}
 	}

@@ -174,7 +174,7 @@ func TestAliasesOfTheReader(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if path, found := writer.describe().find("card.country", reader.describe()); found == nil || !slices.Equal(path, []int{1, 0}) {
+	if path, found := writer.describe().findNestedField("card.country", reader.describe()); found == nil || !slices.Equal(path, []int{1, 0}) {
 		t.Errorf("found %v at %v", found, path)
 	}
 }
@@ -191,12 +191,12 @@ func FuzzAvro(f *testing.F) {
 	})
 }
 
-// FuzzHole checks that the function hole, which finds missing offsets in record batches, terminates and returns a valid
+// FuzzHole checks that the function firstOffsetGap, which finds missing offsets in record batches, terminates and returns a valid
 // range for any bytes from a broker.
 func FuzzHole(f *testing.F) {
 	f.Add(make([]byte, 2*batchHeader), int64(3))
 	f.Fuzz(func(t *testing.T, b []byte, offset int64) {
-		if from, to, found := hole(b, offset, offset%2 == 0); found && (from < offset || to <= from) && to > 0 {
+		if from, to, found := firstOffsetGap(b, offset, offset%2 == 0); found && (from < offset || to <= from) && to > 0 {
 			t.Fatalf("a hole [%d,%d) from %d", from, to, offset)
 		}
 	})

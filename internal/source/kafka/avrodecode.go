@@ -8,9 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-func (s *avroSchema) read(record []byte, b *binding, values []value) error {
+func (s *avroSchema) read(record []byte, b *binding, values []fieldValue) error {
 	r := avroReader{b: record, slots: values, current: s.current}
-	if err := r.defaults(b); err != nil {
+	if err := r.applyDefaults(b); err != nil {
 		return err
 	}
 	for i, f := range s.root.fields {
@@ -28,10 +28,10 @@ func (s *avroSchema) read(record []byte, b *binding, values []value) error {
 type avroReader struct {
 	b       []byte
 	at      int
-	values  int     // number of values read so far
-	unused  value   // receives the values that are skipped; its kind stays kindNone
-	slots   []value // destination values, indexed by binding.slots
-	current bool    // whether records are read with edition.RecordSchemas
+	values  int          // number of values read so far
+	unused  fieldValue   // receives the values that are skipped; its kind stays kindNone
+	slots   []fieldValue // destination values, indexed by binding.slots
+	current bool         // whether records are read with edition.RecordSchemas
 }
 
 var (
@@ -65,8 +65,8 @@ func (r *avroReader) bytes() ([]byte, error) {
 	return r.take(n)
 }
 
-// defaults stores the defaults of the fields that a record's schema lacks. b may be nil.
-func (r *avroReader) defaults(b *binding) error {
+// applyDefaults stores the defaults of the fields that a record's schema lacks. b may be nil.
+func (r *avroReader) applyDefaults(b *binding) error {
 	for i := 0; b != nil && i < len(b.defaults); i++ {
 		if err := b.defaults[i](r.slots); err != nil {
 			return err
@@ -82,13 +82,13 @@ func (r *avroReader) field(t *avroType, b *binding, depth int) error {
 		return r.value(t, nil, b, depth)
 	}
 	err := r.value(t, &r.slots[b.slots[0]], nil, depth)
-	b.share(r.slots)
+	b.copyToOtherSlots(r.slots)
 	return err
 }
 
 // value decodes one Avro value into c, or skips it if c is nil. If the value is a record, the argument within says
 // which decoder slots receive its fields; it may be nil.
-func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) error {
+func (r *avroReader) value(t *avroType, c *fieldValue, within *binding, depth int) error {
 	if depth > 2*maxAvroDepth {
 		return errors.New("it nests too deeply")
 	}
@@ -132,7 +132,7 @@ func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) er
 		if c.b, err = r.bytes(); err == nil && c.scale == anyScale { // a big-decimal holds its digits, then its scale
 			inner := avroReader{b: c.b}
 			if c.b, err = inner.bytes(); err == nil {
-				c.scale, err = inner.scale()
+				c.scale, err = inner.decimalScale()
 			}
 		}
 	case "string":
@@ -165,7 +165,7 @@ func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) er
 		}
 	case "record":
 		if c.kind == kindDecimal {
-			if c.scale, err = r.scale(); err == nil {
+			if c.scale, err = r.decimalScale(); err == nil {
 				c.b, err = r.bytes()
 			}
 			return err
@@ -175,20 +175,20 @@ func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) er
 				return err
 			}
 		}
-		return r.defaults(within)
+		return r.applyDefaults(within)
 	case "array", "map":
-		return r.blocks(t, c, depth)
+		return r.decodeItemBlocks(t, c, depth)
 	}
 	return err
 }
 
-func (r *avroReader) scale() (int, error) {
+func (r *avroReader) decimalScale() (int, error) {
 	n, err := r.long()
 	return int(max(-maxDecimal-1, min(n, maxDecimal+1))), err
 }
 
-// blocks reads the items of an array or a map, which Avro stores in blocks.
-func (r *avroReader) blocks(t *avroType, c *value, depth int) error {
+// decodeItemBlocks reads the items of an array or a map, which Avro stores in blocks.
+func (r *avroReader) decodeItemBlocks(t *avroType, c *fieldValue, depth int) error {
 	for {
 		n, err := r.long()
 		if err != nil || n == 0 {
@@ -214,7 +214,7 @@ func (r *avroReader) blocks(t *avroType, c *value, depth int) error {
 				}
 				continue
 			}
-			var item value
+			var item fieldValue
 			if err := r.value(t.elem, &item, nil, depth+1); err != nil {
 				return err
 			}

@@ -98,15 +98,15 @@ func (id topicID) String() string { return hex.EncodeToString(id[:]) }
 // leader identifies the broker that leads a partition, and its leader epoch.
 type leader struct{ node, epoch int32 }
 
-// meta is the brokers' metadata for a topic.
-type meta struct {
+// topicMetadata is the brokers' metadata for a topic.
+type topicMetadata struct {
 	cluster string
 	id      topicID
 	leaders []leader // leader of each partition; node is -1 while a partition has none
 }
 
-// settled reports whether every partition has a leader.
-func (m meta) settled() bool {
+// hasAllLeaders reports whether every partition has a leader.
+func (m topicMetadata) hasAllLeaders() bool {
 	return len(m.leaders) > 0 && !slices.ContainsFunc(m.leaders, func(l leader) bool { return l.node < 0 })
 }
 
@@ -122,8 +122,8 @@ func request[R kmsg.Response](ctx context.Context, c *client, req kmsg.Request) 
 	return resp.(R), nil
 }
 
-// all fetches the metadata of the named topics, or of all topics if no names are given.
-func (c *client) all(ctx context.Context, names ...string) (cluster string, topics map[string]meta, err error) {
+// fetchMetadata fetches the metadata of the named topics, or of all topics if no names are given.
+func (c *client) fetchMetadata(ctx context.Context, names ...string) (cluster string, topics map[string]topicMetadata, err error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.AllowAutoTopicCreation = false
 	for _, n := range names {
@@ -138,7 +138,7 @@ func (c *client) all(ctx context.Context, names ...string) (cluster string, topi
 	if resp.ClusterID != nil {
 		cluster = *resp.ClusterID
 	}
-	topics = make(map[string]meta, len(resp.Topics))
+	topics = make(map[string]topicMetadata, len(resp.Topics))
 	for _, t := range resp.Topics {
 		if t.Topic == nil || t.IsInternal {
 			continue
@@ -149,7 +149,7 @@ func (c *client) all(ctx context.Context, names ...string) (cluster string, topi
 		case err != nil && !errors.Is(err, kerr.LeaderNotAvailable):
 			return "", nil, wrap(err, "read the metadata of Kafka topic %q", *t.Topic)
 		}
-		m := meta{cluster: cluster, id: t.TopicID, leaders: make([]leader, len(t.Partitions))}
+		m := topicMetadata{cluster: cluster, id: t.TopicID, leaders: make([]leader, len(t.Partitions))}
 		for i := range m.leaders {
 			m.leaders[i].node = -1
 		}
@@ -163,30 +163,30 @@ func (c *client) all(ctx context.Context, names ...string) (cluster string, topi
 	return cluster, topics, nil
 }
 
-// one fetches the metadata of a single topic from the brokers. It returns tidemill.ErrNotFound if the topic does not
+// fetchTopicMetadata fetches the metadata of a single topic from the brokers. It returns tidemill.ErrNotFound if the topic does not
 // exist.
-func (c *client) one(ctx context.Context, name string) (meta, error) {
-	_, topics, err := c.all(ctx, name)
+func (c *client) fetchTopicMetadata(ctx context.Context, name string) (topicMetadata, error) {
+	_, topics, err := c.fetchMetadata(ctx, name)
 	if err != nil {
-		return meta{}, err
+		return topicMetadata{}, err
 	}
 	m, ok := topics[name]
 	if !ok {
-		return meta{}, fmt.Errorf("topic %q: %w", name, tidemill.ErrNotFound)
+		return topicMetadata{}, fmt.Errorf("topic %q: %w", name, tidemill.ErrNotFound)
 	}
 	return m, nil
 }
 
-// Special timestamps of a ListOffsets request (client.list), which select the end and the start of the log.
+// Special timestamps of a ListOffsets request (client.listOffsets), which select the end and the start of the log.
 const (
 	latest   = -1
 	earliest = -2
 )
 
-// list returns one offset for each of the partitions. The argument at selects the log's start (earliest), its end
+// listOffsets returns one offset for each of the partitions. The argument at selects the log's start (earliest), its end
 // (latest), or the first record at or after a time in Unix milliseconds. The offset is -1 if there is no such record.
 // If committed is true, only committed records count.
-func (c *client) list(ctx context.Context, topic string, partitions []int, at int64, committed bool) ([]int64, error) {
+func (c *client) listOffsets(ctx context.Context, topic string, partitions []int, at int64, committed bool) ([]int64, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
 	if committed {
@@ -208,17 +208,17 @@ func (c *client) list(ctx context.Context, topic string, partitions []int, at in
 		if err == nil {
 			return out, nil
 		}
-		again := isTransient(err) || errors.Is(err, kerr.UnknownTopicOrPartition) && c.exists(ctx, topic, partitions)
+		again := isTransient(err) || errors.Is(err, kerr.UnknownTopicOrPartition) && c.hasPartitions(ctx, topic, partitions)
 		if !again || time.Now().After(deadline) || !wait.Wait(ctx) {
 			return nil, wrap(err, "read the offsets of topic %q", topic)
 		}
 	}
 }
 
-// exists reports whether the cluster's metadata lists the partitions. A new partition can be listed before its leader hosts it, and
+// hasPartitions reports whether the cluster's metadata lists the partitions. A new partition can be listed before its leader hosts it, and
 // before the client library has dropped its cached metadata. Both then report it as unknown.
-func (c *client) exists(ctx context.Context, topic string, partitions []int) bool {
-	m, err := c.one(ctx, topic)
+func (c *client) hasPartitions(ctx context.Context, topic string, partitions []int) bool {
+	m, err := c.fetchTopicMetadata(ctx, topic)
 	return err == nil && !slices.ContainsFunc(partitions, func(p int) bool { return p >= len(m.leaders) })
 }
 
@@ -248,30 +248,30 @@ func (c *client) tryList(ctx context.Context, req *kmsg.ListOffsetsRequest, part
 	return nil
 }
 
-// bounds returns the range [start, end) of a partition's committed records, in Kafka offsets.
-func (c *client) bounds(ctx context.Context, topic string, p int) (start, end int64, err error) {
-	s, err := c.list(ctx, topic, []int{p}, earliest, true)
+// committedRange returns the range [start, end) of a partition's committed records, in Kafka offsets.
+func (c *client) committedRange(ctx context.Context, topic string, p int) (start, end int64, err error) {
+	s, err := c.listOffsets(ctx, topic, []int{p}, earliest, true)
 	if err != nil {
 		return 0, 0, err
 	}
-	e, err := c.list(ctx, topic, []int{p}, latest, true)
+	e, err := c.listOffsets(ctx, topic, []int{p}, latest, true)
 	if err != nil {
 		return 0, 0, err
 	}
 	return s[0], e[0], nil
 }
 
-// settled returns the range [start, end) of a partition's committed records, after waiting for the transactions that
+// awaitCommittedRange returns the range [start, end) of a partition's committed records, after waiting for the transactions that
 // are open at the time of the call to end. The wait is needed because an append is acknowledged shortly before its rows
 // become readable.
-func (c *client) settled(ctx context.Context, topic string, p int) (start, end int64, err error) {
-	written, err := c.list(ctx, topic, []int{p}, latest, false)
+func (c *client) awaitCommittedRange(ctx context.Context, topic string, p int) (start, end int64, err error) {
+	written, err := c.listOffsets(ctx, topic, []int{p}, latest, false)
 	if err != nil {
 		return 0, 0, err
 	}
 	deadline := time.Now().Add(c.cfg.AttemptTimeout + c.cfg.TransactionTimeout)
 	for wait := (retry.Backoff{First: time.Millisecond, Most: 200 * time.Millisecond}); ; {
-		if start, end, err = c.bounds(ctx, topic, p); err != nil || end >= written[0] {
+		if start, end, err = c.committedRange(ctx, topic, p); err != nil || end >= written[0] {
 			return start, end, err
 		}
 		if time.Now().After(deadline) || !wait.Wait(ctx) {
@@ -316,9 +316,9 @@ func (c *client) compacted(ctx context.Context, topic string) (bool, error) {
 	return strings.Contains(got["cleanup.policy"], "compact"), err
 }
 
-// create creates a topic, and succeeds if it already exists. Managed Kafka services restrict some settings. If the
+// createTopic creates a topic, and succeeds if it already exists. Managed Kafka services restrict some settings. If the
 // brokers refuse the configuration, create retries without the settings named in optional.
-func (c *client) create(ctx context.Context, topic string, partitions int, configs map[string]string, optional ...string) error {
+func (c *client) createTopic(ctx context.Context, topic string, partitions int, configs map[string]string, optional ...string) error {
 	err := c.tryCreate(ctx, topic, partitions, configs)
 	if errors.Is(err, kerr.InvalidConfig) || errors.Is(err, kerr.PolicyViolation) || errors.Is(err, kerr.InvalidRequest) {
 		c.cfg.Logger.Info("the brokers refused the topic's settings; retrying without the optional ones", "topic", topic, "without", optional, "err", err)
@@ -356,9 +356,9 @@ func (c *client) tryCreate(ctx context.Context, topic string, partitions int, co
 	return wrap(err, "create topic %q", topic)
 }
 
-// grow gives a topic n partitions, if it has fewer, and waits until they can be used.
-func (c *client) grow(ctx context.Context, topic string, n int) error {
-	m, err := c.one(ctx, topic)
+// growPartitions gives a topic n partitions, if it has fewer, and waits until they can be used.
+func (c *client) growPartitions(ctx context.Context, topic string, n int) error {
+	m, err := c.fetchTopicMetadata(ctx, topic)
 	if err != nil {
 		return err
 	}
@@ -376,12 +376,12 @@ func (c *client) grow(ctx context.Context, topic string, n int) error {
 			return wrap(err, "add partitions to topic %q", topic)
 		}
 	}
-	_, err = c.until(ctx, topic, func(m meta) bool { return len(m.leaders) >= n && m.settled() })
+	_, err = c.pollMetadataUntil(ctx, topic, func(m topicMetadata) bool { return len(m.leaders) >= n && m.hasAllLeaders() })
 	return err
 }
 
-// remove deletes a topic, and succeeds if it does not exist.
-func (c *client) remove(ctx context.Context, topic string) error {
+// deleteTopic deletes a topic, and succeeds if it does not exist.
+func (c *client) deleteTopic(ctx context.Context, topic string) error {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TopicNames = []string{topic}
 	t := kmsg.NewDeleteTopicsRequestTopic()
@@ -398,11 +398,11 @@ func (c *client) remove(ctx context.Context, topic string) error {
 	return wrap(err, "delete topic %q", topic)
 }
 
-// until fetches a topic's metadata repeatedly, and returns once the callback ok accepts it. Polling is needed because
+// pollMetadataUntil fetches a topic's metadata repeatedly, and returns once the callback ok accepts it. Polling is needed because
 // changes reach the brokers at different times. m.leaders is nil while the topic does not exist.
-func (c *client) until(ctx context.Context, topic string, ok func(m meta) bool) (meta, error) {
+func (c *client) pollMetadataUntil(ctx context.Context, topic string, ok func(m topicMetadata) bool) (topicMetadata, error) {
 	for wait := (retry.Backoff{First: 2 * time.Millisecond, Most: 200 * time.Millisecond}); ; {
-		m, err := c.one(ctx, topic)
+		m, err := c.fetchTopicMetadata(ctx, topic)
 		if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
 			return m, err
 		}

@@ -26,8 +26,8 @@ import (
 
 // This file chooses the columns of a job, and how each is found in the records.
 
-// completion fills in a KafkaSpec from a sample of its topic.
-type completion struct {
+// specCompleter fills in a KafkaSpec from a sample of its topic.
+type specCompleter struct {
 	job     *tidemill.Spec
 	k       *tidemill.KafkaSpec
 	f       *recordFormat
@@ -36,20 +36,20 @@ type completion struct {
 	notes   []string
 }
 
-func (c *completion) note(format string, args ...any) {
+func (c *specCompleter) note(format string, args ...any) {
 	c.notes = append(c.notes, fmt.Sprintf(format, args...))
 }
 
 // chooseColumns sets k.Schema, and the settings that depend on the records' schemas.
-func (c *completion) chooseColumns(ctx context.Context) error {
+func (c *specCompleter) chooseColumns(ctx context.Context) error {
 	inferred := len(c.k.Schema) == 0
 	if c.f.current {
 		c.selectType()
 	}
-	var of *shape
+	var of *dataType
 	if inferred {
 		var err error
-		if of, err = c.f.shapeOf(ctx, c.job.Stream.Topic, c.records); err != nil {
+		if of, err = c.f.recordDataType(ctx, c.job.Stream.Topic, c.records); err != nil {
 			return err
 		}
 		if err := c.inferColumns(of); err != nil {
@@ -73,7 +73,7 @@ func (c *completion) chooseColumns(ctx context.Context) error {
 }
 
 // inferColumns makes a column of every field that can be one.
-func (c *completion) inferColumns(of *shape) error {
+func (c *specCompleter) inferColumns(of *dataType) error {
 	if edition.QuotedNumbers.In(c.k.Rules) {
 		of.readQuoted()
 	}
@@ -88,7 +88,7 @@ func (c *completion) inferColumns(of *shape) error {
 	if !c.f.current {
 		named = namedEarlier(c.job)
 	}
-	columns, leaves := columnsOf(of, named)
+	columns, leaves := columnsForType(of, named)
 	notes := leftOut(leaves, columns)
 	if len(columns) == 0 {
 		return tidemill.Invalid("no field of the records can be a column", strings.Join(append(notes, "columns are numbers, texts, times and lists of numbers or texts"), "; "))
@@ -132,12 +132,12 @@ func describeTypes(counts []typeCount) string {
 	for i, n := range counts {
 		names[i] = fmt.Sprintf("%s (%d)", n.name, n.records)
 	}
-	return abbreviate(names)
+	return joinFirstNames(names)
 }
 
 // selectType sets k.Message, if the records name their types. The default is the type of the spec's own schema, or else
 // the most frequent one. If no record has the name of the spec's own type, that schema only describes the columns.
-func (c *completion) selectType() {
+func (c *specCompleter) selectType() {
 	f := c.f
 	if own, ok := f.own.(*avroSchema); f.own == nil && f.registry == nil || !f.prefixed && (!ok || own.branches == nil) {
 		return
@@ -162,7 +162,7 @@ func (c *completion) selectType() {
 }
 
 // sampledTypes returns the different types of the sampled records that are rows, the newest first.
-func (c *completion) sampledTypes() (types []recordType) {
+func (c *specCompleter) sampledTypes() (types []recordType) {
 	if c.f.own == nil && c.f.registry == nil {
 		return nil
 	}
@@ -176,15 +176,15 @@ func (c *completion) sampledTypes() (types []recordType) {
 
 // numberFields sets the field numbers of Protobuf columns, from the newest type that has each of them. of is the shape
 // from which the columns come, or nil.
-func (c *completion) numberFields(of *shape) {
+func (c *specCompleter) numberFields(of *dataType) {
 	if c.k.Format != tidemill.KafkaProtobuf || c.f.registry == nil {
 		return
 	}
 	types := c.sampledTypes()
-	if len(types) > 0 && c.f.message == "" || slices.ContainsFunc(types, func(t recordType) bool { return t.(*protoType).positional() }) {
+	if len(types) > 0 && c.f.message == "" || slices.ContainsFunc(types, func(t recordType) bool { return t.(*protoType).hasPositionalNumbers() }) {
 		return
 	}
-	var shapes []*shape
+	var shapes []*dataType
 	if of != nil && !of.isChange() {
 		shapes = append(shapes, of)
 	}
@@ -194,8 +194,8 @@ func (c *completion) numberFields(of *shape) {
 	for i := range c.k.Schema {
 		column := &c.k.Schema[i]
 		for _, s := range shapes {
-			if path, found := s.find(column.Name, nil); found != nil && column.Numbers == "" && !column.Metadata {
-				column.Numbers = s.numbersAt(path)
+			if path, found := s.findNestedField(column.Name, nil); found != nil && column.Numbers == "" && !column.Metadata {
+				column.Numbers = s.protoFieldNumbers(path)
 			}
 		}
 	}
@@ -203,7 +203,7 @@ func (c *completion) numberFields(of *shape) {
 
 // keepDefaults stores the newest Avro schema of the sample in k.Avro, if it gives a column a default. Older records then
 // get that default.
-func (c *completion) keepDefaults() {
+func (c *specCompleter) keepDefaults() {
 	types := c.sampledTypes()
 	if c.k.Format != tidemill.KafkaAvro || c.k.Avro != "" || len(types) == 0 {
 		return
@@ -211,7 +211,7 @@ func (c *completion) keepDefaults() {
 	newest, hasDefault := types[0].(*avroSchema), false
 	for _, column := range c.k.Schema {
 		s := newest.describe()
-		path, found, _ := s.locate(column.Name, nil)
+		path, found, _ := s.fieldForColumn(column.Name, nil)
 		if found == nil && !column.Metadata {
 			return
 		}
@@ -219,7 +219,7 @@ func (c *completion) keepDefaults() {
 			hasDefault, s = hasDefault || s.fields[path[k]].fill != nil, s.fields[path[k]].shape
 		}
 	}
-	text, err := json.Marshal(newest.root.definition(map[*avroType]bool{}))
+	text, err := json.Marshal(newest.root.standaloneJSON(map[*avroType]bool{}))
 	if !hasDefault || err != nil {
 		return
 	}
@@ -234,10 +234,10 @@ func (c *completion) keepDefaults() {
 // refineTypes decides by their sampled values the types of the columns that a schema leaves open. A string field with
 // only decimals is a number, as Debezium may write them so. A wide whole number is a text if it has large values, which
 // are ids.
-func (c *completion) refineTypes(of *shape) error {
-	columns, fields := slices.Clone(c.k.Schema), make([]*shape, len(c.k.Schema))
+func (c *specCompleter) refineTypes(of *dataType) error {
+	columns, fields := slices.Clone(c.k.Schema), make([]*dataType, len(c.k.Schema))
 	for i := range columns {
-		_, fields[i], _ = of.locate(columns[i].Name, nil)
+		_, fields[i], _ = of.fieldForColumn(columns[i].Name, nil)
 		if fields[i] != nil && fields[i].wide {
 			columns[i].Type = "text"
 		}
@@ -257,13 +257,13 @@ func (c *completion) refineTypes(of *shape) error {
 		if !ok || field == nil {
 			continue
 		}
-		var values file.Quoted
+		var values file.QuotedTypeInference
 		plain, small := true, true
 		for row := range texts.Len() {
 			if text := texts.Value(row); text != "" {
 				values.Add([]byte(text))
 				x, err := strconv.ParseFloat(text, 64)
-				plain, small = plain && (err == nil || file.Infinite([]byte(text))), small && math.Abs(x) < 1<<53
+				plain, small = plain && (err == nil || file.IsInfinity([]byte(text))), small && math.Abs(x) < 1<<53
 			}
 		}
 		switch column := &c.k.Schema[i]; {
@@ -271,7 +271,7 @@ func (c *completion) refineTypes(of *shape) error {
 			column.Type = "text"
 		case field.kind == kindText && plain && values.Type().ID() == arrow.FLOAT64:
 			column.Type, column.Inferred = "float64", true
-		case field.kind == kindText && field.name != "string" && values.Base64() && !slices.Contains(c.job.Ignore, column.Name):
+		case field.kind == kindText && field.name != "string" && values.LooksLikeBase64() && !slices.Contains(c.job.Ignore, column.Name):
 			c.note("%s", numtext.Base64Notice(column.Name))
 		}
 	}
@@ -280,12 +280,12 @@ func (c *completion) refineTypes(of *shape) error {
 
 // addMetadata marks the listed columns that are metadata, and adds those that the job names. A field of the records'
 // values keeps its name. of is their shape, or nil.
-func (c *completion) addMetadata(ctx context.Context, of *shape) error {
+func (c *specCompleter) addMetadata(ctx context.Context, of *dataType) error {
 	inValue := func(name string) bool {
 		if of == nil {
 			return false
 		}
-		_, found, _ := of.locate(name, nil)
+		_, found, _ := of.fieldForColumn(name, nil)
 		return found != nil
 	}
 	var listed, added []string
@@ -313,14 +313,14 @@ func (c *completion) addMetadata(ctx context.Context, of *shape) error {
 	}
 	w, objects := newMetadataWriter(c.f.keys, added), make([][]byte, len(c.records))
 	for i, r := range c.records {
-		object, _ := w.object(r) // the trial reports keys that cannot be read
+		object, _ := w.encodeMetadata(r) // the trial reports keys that cannot be read
 		objects[i] = bytes.Clone(object)
 	}
 	values := jsonShape(objects, true)
 	values.readQuoted()
 	for _, name := range added {
 		column := tidemill.ColumnSpec{Name: name, Type: "text", Metadata: true, Inferred: true}
-		s := values.member(name)
+		s := values.fieldType(name)
 		if name == timestampColumn {
 			column.Type = "timestamp"
 		} else if s != nil && name != keyColumn {
@@ -332,7 +332,7 @@ func (c *completion) addMetadata(ctx context.Context, of *shape) error {
 }
 
 // noteHeaders tells the user about headers that could be columns.
-func (c *completion) noteHeaders() {
+func (c *specCompleter) noteHeaders() {
 	names := map[string]bool{}
 	for _, r := range c.records {
 		for _, h := range r.Headers {
@@ -342,13 +342,13 @@ func (c *completion) noteHeaders() {
 		}
 	}
 	if len(names) > 0 {
-		c.note("the records' key and headers are columns only if the job names them: %s, %s", keyColumn, abbreviate(slices.Sorted(maps.Keys(names))))
+		c.note("the records' key and headers are columns only if the job names them: %s, %s", keyColumn, joinFirstNames(slices.Sorted(maps.Keys(names))))
 	}
 }
 
 // findKeySchemas sets k.KeySchema if the newest keys can be decoded with registered schemas. The first bytes alone do
 // not tell, because a binary integer also begins with zeros.
-func (c *completion) findKeySchemas(ctx context.Context) error {
+func (c *specCompleter) findKeySchemas(ctx context.Context) error {
 	const tried = 20
 	keys, all := c.f.keyFormat(), keyRecords(c.records)
 	newest := all[max(0, len(all)-tried):]

@@ -29,13 +29,13 @@ type writerSchema interface {
 // A recordType reads records of one Avro record type or Protobuf message type. Implementations must be comparable,
 // because they are used as map keys.
 type recordType interface {
-	describe() *shape
+	describe() *dataType
 	// name returns the type's name without its package or namespace, and fullName with it.
 	name() string
 	fullName() string
 	// read decodes a record. It stores each field that b selects in the elements of values that b assigns to that
 	// field.
-	read(record []byte, b *binding, values []value) error
+	read(record []byte, b *binding, values []fieldValue) error
 }
 
 // A binding says where the decoder stores the value of a record's field: in one or more slots, which are elements of
@@ -44,11 +44,11 @@ type binding struct {
 	slots  []int      // indexes of the decoder slots that receive the field's value
 	fields []*binding // the bindings of a record's fields, by position; trailing nils are omitted
 	// defaults store the default values of the fields that a record's schema lacks. They run if the record is not null.
-	defaults []func(values []value) error
+	defaults []func(values []fieldValue) error
 }
 
-// at returns the binding of the field at a path of positions, and creates it if needed.
-func (b *binding) at(path []int) *binding {
+// ensurePath returns the binding of the field at a path of positions, and creates it if needed.
+func (b *binding) ensurePath(path []int) *binding {
 	for _, i := range path {
 		for len(b.fields) <= i {
 			b.fields = append(b.fields, nil)
@@ -62,25 +62,25 @@ func (b *binding) at(path []int) *binding {
 }
 
 func (b *binding) add(path []int, slot int) {
-	b = b.at(path)
+	b = b.ensurePath(path)
 	b.slots = append(b.slots, slot)
 }
 
 // addDefault binds a slot to the default that the reader's schema gives for a field that s lacks, if there is one. path
 // is the field's position in reader.
-func (b *binding) addDefault(s, reader *shape, path []int, slot int) {
+func (b *binding) addDefault(s, reader *dataType, path []int, slot int) {
 	var within []int
 	for k, at := range path {
 		f := &reader.fields[at]
-		i := s.index(f.name, reader)
+		i := s.fieldIndex(f.name, reader)
 		if i >= 0 {
 			within, s, reader = append(within, i), s.fields[i].shape, f.shape
 			continue
 		}
 		if f.fill != nil && s.kind == kindRecord {
-			part, record := &binding{}, b.at(within)
+			part, record := &binding{}, b.ensurePath(within)
 			part.add(path[k+1:], slot)
-			record.defaults = append(record.defaults, func(values []value) error { return f.fill(part, values) })
+			record.defaults = append(record.defaults, func(values []fieldValue) error { return f.fill(part, values) })
 		}
 		return
 	}
@@ -93,8 +93,8 @@ func (b *binding) field(i int) *binding {
 	return b.fields[i]
 }
 
-// share copies a decoded field from the first element of values that b lists to the other elements that b lists.
-func (b *binding) share(values []value) {
+// copyToOtherSlots copies a decoded field from the first element of values that b lists to the other elements that b lists.
+func (b *binding) copyToOtherSlots(values []fieldValue) {
 	for _, slot := range b.slots[1:] {
 		values[slot].set(&values[b.slots[0]])
 	}
@@ -112,10 +112,10 @@ type layout struct {
 }
 
 // newLayout maps each column to its field in s. reader is the shape of the spec's own schema, or nil.
-func (f *recordFormat) newLayout(s, reader *shape) *layout {
+func (f *recordFormat) newLayout(s, reader *dataType) *layout {
 	l, n := &layout{}, f.schema.NumFields()
 	for i, c := range f.schema.Fields() {
-		path, found, inRow := s.locate(c.Name, reader)
+		path, found, inRow := s.fieldForColumn(c.Name, reader)
 		if numbers := f.columns[i].Numbers; numbers != "" {
 			path, found = s.findNumbers(numbers)
 		}
@@ -127,14 +127,14 @@ func (f *recordFormat) newLayout(s, reader *shape) *layout {
 				continue
 			}
 			in, bind = reader, func(path []int, slot int) { l.root.addDefault(s, reader, path, slot) }
-			if path, found, inRow = reader.locate(c.Name, nil); found == nil {
+			if path, found, inRow = reader.fieldForColumn(c.Name, nil); found == nil {
 				continue
 			}
 		}
-		if !found.fits(c.Type) && f.columns[i].Unused {
+		if !found.canReadAs(c.Type) && f.columns[i].Unused {
 			continue
 		}
-		if !found.fits(c.Type) {
+		if !found.canReadAs(c.Type) {
 			l.err = typeMismatch(c, found)
 			return l
 		}
@@ -144,21 +144,21 @@ func (f *recordFormat) newLayout(s, reader *shape) *layout {
 		}
 		l.readsRow = l.readsRow || inRow || s.isChange() && strings.HasPrefix(c.Name, "after.")
 		if inRow && f.changes.deletes == tidemill.ChangeKeep {
-			if path, old := in.find("before."+c.Name, reader); old != nil && old.fits(c.Type) {
+			if path, old := in.findNestedField("before."+c.Name, reader); old != nil && old.canReadAs(c.Type) {
 				bind(path, n+i)
 				l.before = append(l.before, i)
 			}
 		}
 	}
 	if len(l.missing) == n {
-		l.err = tidemill.Invalid("the record's schema has none of the columns", s.suggest(l.missing[0]))
+		l.err = tidemill.Invalid("the record's schema has none of the columns", s.missingColumnAdvice(l.missing[0]))
 	}
 	marks := []string{"__op", "__deleted"}
 	if s.isChange() {
 		marks = []string{"op"}
 	}
 	for k, name := range marks {
-		if path, found := s.find(name, nil); found != nil && found.kind != kindNone && found.kind != kindRecord {
+		if path, found := s.findNestedField(name, nil); found != nil && found.kind != kindNone && found.kind != kindRecord {
 			l.root.add(path, 2*n+k)
 		}
 	}
@@ -166,7 +166,7 @@ func (f *recordFormat) newLayout(s, reader *shape) *layout {
 }
 
 // typeMismatch returns the error for a field whose type does not fit its column.
-func typeMismatch(c arrow.Field, found *shape) error {
+func typeMismatch(c arrow.Field, found *dataType) error {
 	remedy := "leave it out"
 	if t := found.columnType(); t != "" {
 		remedy = "declare it as " + t
@@ -189,20 +189,20 @@ func (f *recordFormat) typeOf(r *kgo.Record) (t recordType, record []byte, err e
 		}
 	}
 	if s, ok := t.(*avroSchema); ok && s.branches != nil {
-		if t, record, err = s.branch(record); err != nil {
+		if t, record, err = s.unionBranch(record); err != nil {
 			return nil, nil, err
 		}
 	} else if !f.prefixed {
 		return t, record, nil
 	}
-	if !f.selects(t) {
+	if !f.isRowType(t) {
 		return t, nil, skippedError(tidemill.OtherType)
 	}
 	return t, record, nil
 }
 
-// selects reports whether records of type t are rows.
-func (f *recordFormat) selects(t recordType) bool {
+// isRowType reports whether records of type t are rows.
+func (f *recordFormat) isRowType(t recordType) bool {
 	if f.message == "" || isNamed(t, f.message) {
 		return true
 	}
@@ -218,14 +218,14 @@ func isNamed(t recordType, name string) bool {
 
 // namedType returns the type that a record's prefix or header names, and the record's bytes without that prefix.
 func (f *recordFormat) namedType(r *kgo.Record) (recordType, []byte, error) {
-	name, rest, inHeader, ok := named(r)
+	name, rest, inHeader, ok := schemaIDOfRecord(r)
 	if !ok {
 		return nil, nil, errors.New("it does not begin with a schema registry's header; write confluent: false, and no registry")
 	}
 	schema := f.own
 	if f.registry != nil {
 		var err error
-		if schema, err = f.registry.schema(r.Topic, name); err != nil {
+		if schema, err = f.registry.cachedSchema(r.Topic, name); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -243,11 +243,11 @@ type schemaDecoder struct {
 	types   []arrow.DataType // data type of each column
 	zones   []*zone.Clock    // time zone of each column that holds local times; nil for other columns
 	layouts map[recordType]*layout
-	values  []value // values of the current record, indexed by slot; see layout
+	values  []fieldValue // values of the current record, indexed by slot; see layout
 }
 
 func newSchemaDecoder(f *recordFormat, mem memory.Allocator) *schemaDecoder {
-	d := &schemaDecoder{f: f, build: array.NewRecordBuilder(mem, f.schema), layouts: map[recordType]*layout{}, values: make([]value, 2*f.schema.NumFields()+2)}
+	d := &schemaDecoder{f: f, build: array.NewRecordBuilder(mem, f.schema), layouts: map[recordType]*layout{}, values: make([]fieldValue, 2*f.schema.NumFields()+2)}
 	for i, c := range f.schema.Fields() {
 		d.types, d.zones = append(d.types, c.Type), append(d.zones, f.zones[i].Again())
 	}
@@ -268,12 +268,12 @@ func (d *schemaDecoder) Parse(r *kgo.Record) error {
 	}
 	l := d.layouts[t]
 	if l == nil {
-		var reader *shape
+		var reader *dataType
 		if d.f.ownType != nil {
 			reader = d.f.ownType.describe()
 		}
 		l = d.f.newLayout(t.describe(), reader)
-		if name, _, _, ok := named(r); ok && l.err != nil && d.f.registry != nil {
+		if name, _, _, ok := schemaIDOfRecord(r); ok && l.err != nil && d.f.registry != nil {
 			l.err = fmt.Errorf("%s: %w", name, l.err)
 		}
 		d.layouts[t] = l
@@ -290,7 +290,7 @@ func (d *schemaDecoder) Parse(r *kgo.Record) error {
 	n := len(d.types)
 	deleted := &d.values[2*n+1]
 	op := flatOp(d.values[2*n].b, deleted.kind == kindBool && deleted.i != 0 || string(deleted.b) == "true")
-	if err := d.f.changes.check(op, l.readsRow); err != nil {
+	if err := d.f.changes.checkOperation(op, l.readsRow); err != nil {
 		return err
 	}
 	if string(op) == "d" {
@@ -309,7 +309,7 @@ func (d *schemaDecoder) Parse(r *kgo.Record) error {
 			return fmt.Errorf("field %q: %w", c.Name, err)
 		}
 		if clock := d.zones[i]; clock != nil && v.kind != kindNone && !v.local && !slices.Contains(l.local, i) {
-			v.i = clock.Shows(v.i)
+			v.i = clock.ToWallClock(v.i)
 		}
 	}
 	return nil

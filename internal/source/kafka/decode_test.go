@@ -55,7 +55,7 @@ func chosen(t *testing.T, k tidemill.KafkaSpec, named ...string) []tidemill.Colu
 	if err != nil {
 		t.Fatal(err)
 	}
-	columns, _ := columnsOf(f.ownType.describe(), named)
+	columns, _ := columnsForType(f.ownType.describe(), named)
 	return columns
 }
 
@@ -105,12 +105,12 @@ func fuzzEdition(t *testing.T, k tidemill.KafkaSpec, record []byte) {
 		return
 	}
 	r := &kgo.Record{Value: record}
-	var s *shape
-	if took := testrun.Allocated(func() { s, _ = f.sampleShape([]*kgo.Record{r}) }); took > 256<<10+perByte*len(record) {
+	var s *dataType
+	if took := testrun.AllocatedBytes(func() { s, _ = f.sampleShape([]*kgo.Record{r}) }); took > 256<<10+perByte*len(record) {
 		t.Fatalf("the shape of %d bytes takes %d", len(record), took)
 	}
 	if s != nil && k.Schema == nil {
-		k.Schema, _ = columnsOf(s, nil)
+		k.Schema, _ = columnsForType(s, nil)
 	}
 	if f.setColumns(k.Schema) != nil {
 		return
@@ -123,7 +123,7 @@ func fuzzEdition(t *testing.T, k tidemill.KafkaSpec, record []byte) {
 	n := int64(0)
 	for range 2 {
 		var err error
-		if took := testrun.Allocated(func() { err = d.Add(r) }); took > 1<<20+len(k.Schema)<<12+perByte*(len(record)+len(k.Avro)+len(k.Proto)) {
+		if took := testrun.AllocatedBytes(func() { err = d.Add(r) }); took > 1<<20+len(k.Schema)<<12+perByte*(len(record)+len(k.Avro)+len(k.Proto)) {
 			t.Fatalf("a record of %d bytes takes %d", len(record), took)
 		}
 		if err == nil {
@@ -278,7 +278,7 @@ func TestColumnsOfJSON(t *testing.T) {
 		for r := range strings.SplitSeq(c.records, "#") {
 			records = append(records, []byte(r))
 		}
-		columns, leaves := columnsOf(jsonShape(records, false), nil)
+		columns, leaves := columnsForType(jsonShape(records, false), nil)
 		if notes := leftOut(leaves, columns); !slices.Equal(columns, columnList(c.want)) || len(notes) != 1 || !strings.HasSuffix(notes[0], c.note) {
 			t.Errorf("columns %v with notes %q; want %s and %s", columns, notes, c.want, c.note)
 		}

@@ -12,8 +12,8 @@
 // transaction markers. A record that cannot be decoded is listed as a bad record of its batch. Rows that compaction
 // removes from the middle of the log are an error unless the configuration allows that.
 //
-// Each Avro, Protobuf or Kafka Connect schema is reduced to a shape (shape.go), in which columns are found by name. The
-// rules for Debezium's change records are in change.go. Router.Complete fills in a spec's columns and tests them on a
+// Each Avro, Protobuf or Kafka Connect schema is reduced to a shape (datatype.go), in which columns are found by name. The
+// rules for Debezium's change records are in debezium_changes.go. Router.Complete fills in a spec's columns and tests them on a
 // sample of the topic.
 //
 // Readers track their own positions. Partitions are assigned manually and read with read-committed isolation. An offset

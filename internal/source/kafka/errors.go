@@ -12,9 +12,9 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// kindOf returns the tidemill error class for an error from a broker or the client. It returns nil if err already has a
+// errorKind returns the tidemill error class for an error from a broker or the client. It returns nil if err already has a
 // class or is a cancellation.
-func kindOf(err error) error {
+func errorKind(err error) error {
 	for _, k := range []error{
 		tidemill.ErrInvalid, tidemill.ErrNotFound, tidemill.ErrExists, tidemill.ErrCorrupt, tidemill.ErrDenied,
 		tidemill.ErrFull, tidemill.ErrConflict, tidemill.ErrUnavailable,
@@ -52,7 +52,7 @@ func wrap(err error, format string, args ...any) error {
 		return nil
 	}
 	op := fmt.Sprintf(format, args...)
-	if kind := kindOf(err); kind != nil {
+	if kind := errorKind(err); kind != nil {
 		return fmt.Errorf("%s: %w: %w", op, kind, err)
 	}
 	return fmt.Errorf("%s: %w", op, err)
@@ -61,18 +61,18 @@ func wrap(err error, format string, args ...any) error {
 // isTransient reports whether a retry may succeed.
 func isTransient(err error) bool {
 	return err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, kgo.ErrClientClosed) &&
-		(errors.Is(err, tidemill.ErrUnavailable) || kindOf(err) == tidemill.ErrUnavailable)
+		(errors.Is(err, tidemill.ErrUnavailable) || errorKind(err) == tidemill.ErrUnavailable)
 }
 
-// expired returns the error for an offset that retention has deleted.
-func expired(topic string, p int, offset, first int64) error {
+// expiredOffsetError returns the error for an offset that retention has deleted.
+func expiredOffsetError(topic string, p int, offset, first int64) error {
 	return tidemill.Invalid("topic %q partition %d: offset %d has expired, the first one available is %d",
 		"the rows in between are lost: raise the topic's retention.ms and retention.bytes; to continue a job from its last snapshot without them, run \"tidemill submit JOB.yaml --from JOB/NUMBER --yes\"",
 		topic, p, offset, first)
 }
 
-// truncated returns the error for a log that now ends before an offset that was already read.
-func truncated(topic string, p int, offset, next int64) error {
+// truncatedLogError returns the error for a log that now ends before an offset that was already read.
+func truncatedLogError(topic string, p int, offset, next int64) error {
 	return fmt.Errorf("topic %q partition %d ends at %d, but was already read up to offset %d: rows were lost (an unclean leader election, or the topic was recreated); submit the job again from offsets that the topic holds: %w",
 		topic, p, next, offset, tidemill.ErrCorrupt)
 }

@@ -28,7 +28,7 @@ type fetcher struct {
 	leader       leader
 	leaderKnown  bool // whether the partition's leader is known
 	hidesOffsets bool // whether the brokers are Redpanda, which hides the offset of a transaction's start from clients; see the type gaps
-	gaps         gaps
+	gaps         gapDetector
 	maxBytes     int32
 	wait         time.Duration
 	unpack       kgo.Decompressor
@@ -66,24 +66,24 @@ func newFetcher(c *client, topic string, id topicID, p int, holes bool) *fetcher
 // wait is zero.
 const shortWait = 10 * time.Millisecond
 
-// fetched is the result of one fetch request: the committed records from the requested offset up to next.
-type fetched struct {
+// fetchResult is the result of one fetch request: the committed records from the requested offset up to next.
+type fetchResult struct {
 	records []*kgo.Record
 	next    int64
 }
 
 // fetch reads records from offset on, waiting up to f.wait for the first one. At the end of the log it returns no
 // records, with next == offset. tidemill.ErrUnavailable is transient; other errors are permanent.
-func (f *fetcher) fetch(ctx context.Context, offset int64) (fetched, error) {
+func (f *fetcher) fetch(ctx context.Context, offset int64) (fetchResult, error) {
 	if !f.leaderKnown {
-		m, err := f.c.one(ctx, f.topic)
+		m, err := f.c.fetchTopicMetadata(ctx, f.topic)
 		switch {
 		case errors.Is(err, tidemill.ErrNotFound), err == nil && m.id != f.id:
-			return fetched{}, gone(f.topic)
+			return fetchResult{}, topicDeletedError(f.topic)
 		case err != nil:
-			return fetched{}, err
+			return fetchResult{}, err
 		case f.p >= len(m.leaders) || m.leaders[f.p].node < 0:
-			return fetched{}, fmt.Errorf("topic %q partition %d has no leader: %w", f.topic, f.p, tidemill.ErrUnavailable)
+			return fetchResult{}, fmt.Errorf("topic %q partition %d has no leader: %w", f.topic, f.p, tidemill.ErrUnavailable)
 		}
 		f.leader, f.leaderKnown, f.hidesOffsets = m.leaders[f.p], true, strings.HasPrefix(m.cluster, redpanda)
 	}
@@ -102,69 +102,69 @@ func (f *fetcher) fetch(ctx context.Context, offset int64) (fetched, error) {
 	defer cancel()
 	cl, err := f.c.forTopic(f.id)
 	if err != nil {
-		return fetched{}, err
+		return fetchResult{}, err
 	}
 	kresp, err := cl.Broker(int(f.leader.node)).Request(rctx, req)
 	if err != nil {
 		f.leaderKnown = false
 		if ctx.Err() != nil {
-			return fetched{}, ctx.Err()
+			return fetchResult{}, ctx.Err()
 		}
-		return fetched{}, fmt.Errorf("read topic %q partition %d: %w: %w", f.topic, f.p, tidemill.ErrUnavailable, err)
+		return fetchResult{}, fmt.Errorf("read topic %q partition %d: %w: %w", f.topic, f.p, tidemill.ErrUnavailable, err)
 	}
 	resp := kresp.(*kmsg.FetchResponse)
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		f.leaderKnown = false
-		return fetched{}, wrap(err, "read topic %q partition %d", f.topic, f.p)
+		return fetchResult{}, wrap(err, "read topic %q partition %d", f.topic, f.p)
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 		f.leaderKnown = false
-		return fetched{}, fmt.Errorf("read topic %q partition %d: the broker answered about %d topics: %w", f.topic, f.p, len(resp.Topics), tidemill.ErrUnavailable)
+		return fetchResult{}, fmt.Errorf("read topic %q partition %d: the broker answered about %d topics: %w", f.topic, f.p, len(resp.Topics), tidemill.ErrUnavailable)
 	}
 	part := &resp.Topics[0].Partitions[0]
 	switch err := kerr.ErrorForCode(part.ErrorCode); {
 	case err == nil:
 	case errors.Is(err, kerr.OffsetOutOfRange):
-		return fetched{}, f.outOfRange(ctx, offset)
+		return fetchResult{}, f.outOfRange(ctx, offset)
 	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.UnknownTopicID), errors.Is(err, kerr.InconsistentTopicID):
 		// A broker that has just started or just become the leader may not know the partition yet.
 		f.leaderKnown = false
-		if m, merr := f.c.one(ctx, f.topic); errors.Is(merr, tidemill.ErrNotFound) || merr == nil && m.id != f.id {
-			return fetched{}, gone(f.topic)
+		if m, merr := f.c.fetchTopicMetadata(ctx, f.topic); errors.Is(merr, tidemill.ErrNotFound) || merr == nil && m.id != f.id {
+			return fetchResult{}, topicDeletedError(f.topic)
 		}
-		return fetched{}, fmt.Errorf("read topic %q partition %d: %w: %w", f.topic, f.p, tidemill.ErrUnavailable, err)
+		return fetchResult{}, fmt.Errorf("read topic %q partition %d: %w: %w", f.topic, f.p, tidemill.ErrUnavailable, err)
 	default:
 		f.leaderKnown = false
-		return fetched{}, wrap(err, "read topic %q partition %d", f.topic, f.p)
+		return fetchResult{}, wrap(err, "read topic %q partition %d", f.topic, f.p)
 	}
 	got, err := f.read(part, offset)
 	if err == nil && f.hidesOffsets {
-		got.next = f.gaps.next(offset, got.next, part.LastStableOffset)
+		got.next = f.gaps.resumeOffset(offset, got.next, part.LastStableOffset)
 	}
 	return got, err
 }
 
 // read decodes the committed records from offset on in a successful fetch response.
-func (f *fetcher) read(part *kmsg.FetchResponseTopicPartition, offset int64) (fetched, error) {
+func (f *fetcher) read(part *kmsg.FetchResponseTopicPartition, offset int64) (fetchResult, error) {
 	if !f.holes {
-		if from, to, ok := hole(part.RecordBatches, offset, f.hidesOffsets); ok {
-			return fetched{}, f.compacted(from, to)
+		if from, to, ok := firstOffsetGap(part.RecordBatches, offset, f.hidesOffsets); ok {
+			return fetchResult{}, f.compactedError(from, to)
 		}
 	}
 	opts := kgo.ProcessFetchPartitionOpts{Offset: offset, IsolationLevel: kgo.ReadCommitted(), Topic: f.topic, Partition: int32(f.p)}
 	fp, next := kgo.ProcessFetchPartition(opts, part, &limitedDecompressor{Decompressor: f.unpack}, nil)
 	if fp.Err != nil && next == offset {
-		return fetched{}, fmt.Errorf("topic %q partition %d offset %d: %w: %w", f.topic, f.p, offset, tidemill.ErrCorrupt, fp.Err)
+		return fetchResult{}, fmt.Errorf("topic %q partition %d offset %d: %w: %w", f.topic, f.p, offset, tidemill.ErrCorrupt, fp.Err)
 	}
-	return fetched{records: fp.Records, next: next}, nil
+	return fetchResult{records: fp.Records, next: next}, nil
 }
 
 // redpanda is the prefix of Redpanda's cluster ids.
 const redpanda = "redpanda."
 
-// gaps detects offsets at the end of a log that no fetch will ever return. Redpanda assigns an offset to the start of a
+// gapDetector detects offsets at the end of a log that no fetch will ever return. Redpanda assigns an offset to the start of a
 // transaction but hides it from clients, so a reader would wait for it forever.
-type gaps struct {
+type gapDetector struct {
 	at, end int64 // at is the offset at which fetches return nothing. end is the log's end at the first such fetch.
 	seen    int
 }
@@ -176,15 +176,15 @@ const (
 	maxGap     = 64
 )
 
-// next returns the offset at which to continue after a fetch from offset that returned records up to next. end is the
+// resumeOffset returns the offset at which to continue after a fetch from offset that returned records up to next. end is the
 // end of the log's committed records.
-func (g *gaps) next(offset, next, end int64) int64 {
+func (g *gapDetector) resumeOffset(offset, next, end int64) int64 {
 	if next > offset || end <= offset {
 		g.seen = 0
 		return next
 	}
 	if g.seen == 0 || g.at != offset {
-		*g = gaps{at: offset, end: end}
+		*g = gapDetector{at: offset, end: end}
 	}
 	// Skip only up to the end of the log as the first empty fetch saw it. All later fetches were able to return the
 	// offsets below that end, and none did.
@@ -195,31 +195,31 @@ func (g *gaps) next(offset, next, end int64) int64 {
 	return g.end
 }
 
-func gone(topic string) error {
+func topicDeletedError(topic string) error {
 	return fmt.Errorf("topic %q was deleted: %w", topic, tidemill.ErrNotFound)
 }
 
 // outOfRange returns an error that explains why the log does not hold offset.
 func (f *fetcher) outOfRange(ctx context.Context, offset int64) error {
-	start, err := f.c.list(ctx, f.topic, []int{f.p}, earliest, true)
+	start, err := f.c.listOffsets(ctx, f.topic, []int{f.p}, earliest, true)
 	if err != nil {
 		return err
 	}
 	if offset < start[0] {
-		return expired(f.topic, f.p, offset, start[0])
+		return expiredOffsetError(f.topic, f.p, offset, start[0])
 	}
-	end, err := f.c.list(ctx, f.topic, []int{f.p}, latest, false)
+	end, err := f.c.listOffsets(ctx, f.topic, []int{f.p}, latest, false)
 	if err != nil {
 		return err
 	}
 	if offset > end[0] {
-		return truncated(f.topic, f.p, offset, end[0])
+		return truncatedLogError(f.topic, f.p, offset, end[0])
 	}
 	f.leaderKnown = false
 	return fmt.Errorf("topic %q partition %d: offset %d is not available yet: %w", f.topic, f.p, offset, tidemill.ErrUnavailable)
 }
 
-func (f *fetcher) compacted(from, to int64) error {
+func (f *fetcher) compactedError(from, to int64) error {
 	return tidemill.Invalid("topic %q partition %d: rows of offsets [%d,%d) were compacted away",
 		"set the topic's cleanup.policy to delete and produce them again; or write compacted: true under stream.kafka to train on the remaining rows (a replay may then find fewer)",
 		f.topic, f.p, from, to)
@@ -233,10 +233,10 @@ const (
 	batchHeader  = 61
 )
 
-// hole finds the first range of offsets, at or after offset, that is missing from the record batches. Brokers assign
+// firstOffsetGap finds the first range of offsets, at or after offset, that is missing from the record batches. Brokers assign
 // every offset to a record or a marker, so a missing offset was removed later. If hidesOffsets is true (Redpanda), gaps
 // between batches are normal and are ignored.
-func hole(in []byte, offset int64, hidesOffsets bool) (from, to int64, found bool) {
+func firstOffsetGap(in []byte, offset int64, hidesOffsets bool) (from, to int64, found bool) {
 	at := offset
 	for len(in) >= batchHeader {
 		base := int64(binary.BigEndian.Uint64(in))

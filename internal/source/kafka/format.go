@@ -31,11 +31,11 @@ type recordFormat struct {
 	keys    *recordFormat // decodes keys that have a registered schema; nil if they have none
 
 	// The following fields are used only for Avro and Protobuf.
-	own      writerSchema // the schema given in the job's spec; nil if the spec has none
-	ownType  recordType   // the records' type within the spec's schema
-	prefixed bool         // whether each record carries a schema id, as clients of a schema registry write it
-	registry *registry    // schema registry; nil if all records use the spec's own schema
-	message  string       // name of the type whose records are rows; "" selects all types
+	own      writerSchema    // the schema given in the job's spec; nil if the spec has none
+	ownType  recordType      // the records' type within the spec's schema
+	prefixed bool            // whether each record carries a schema id, as clients of a schema registry write it
+	registry *schemaRegistry // schema registry; nil if all records use the spec's own schema
+	message  string          // name of the type whose records are rows; "" selects all types
 }
 
 // newRecordFormat returns the record format that spec describes. address is the URL of the default schema registry, or
@@ -105,21 +105,21 @@ func (f *recordFormat) setColumns(columns []tidemill.ColumnSpec) (err error) {
 		if t == nil {
 			return tidemill.Invalid("column %q has the unknown type %q", "use one of "+fmt.Sprint(rows.RecordTypeNames()), c.Name, c.Type)
 		}
-		fields[i], f.units[i] = arrow.Field{Name: c.Name, Type: t, Nullable: true}, rows.UnitOf(c.Unit)
+		fields[i], f.units[i] = arrow.Field{Name: c.Name, Type: t, Nullable: true}, rows.UnixTimeUnit(c.Unit)
 		if f.zones[i], err = zone.New(c.Zone); err != nil {
 			return err
 		}
 		if c.Zone != "" {
-			fields[i] = zone.Without(fields[i])
+			fields[i] = zone.MarkAsLocal(fields[i])
 		}
 	}
 	if f.schema, err = rows.Check(arrow.NewSchema(fields, nil)); err != nil || f.ownType == nil {
 		return err
 	}
 	s := f.ownType.describe()
-	l := f.part(false).newLayout(s, nil)
+	l := f.metadataOrValueFormat(false).newLayout(s, nil)
 	if len(l.missing) > 0 {
-		return tidemill.Invalid("the records' schema has no field %q", s.suggest(l.missing[0]), l.missing[0])
+		return tidemill.Invalid("the records' schema has no field %q", s.missingColumnAdvice(l.missing[0]), l.missing[0])
 	}
 	return l.err
 }
@@ -143,8 +143,8 @@ type valueDecoder interface {
 	Release()
 }
 
-// part returns the format of the columns that are metadata, or of the others.
-func (f *recordFormat) part(metadata bool) *recordFormat {
+// metadataOrValueFormat returns the format of the columns that are metadata, or of the others.
+func (f *recordFormat) metadataOrValueFormat(metadata bool) *recordFormat {
 	part, fields := *f, []arrow.Field(nil)
 	part.columns, part.units, part.zones = nil, nil, nil
 	for i, c := range f.columns {
@@ -158,12 +158,12 @@ func (f *recordFormat) part(metadata bool) *recordFormat {
 }
 
 func (f *recordFormat) decoder(mem memory.Allocator) (recordDecoder, error) {
-	value, err := f.part(false).valueDecoder(mem)
+	value, err := f.metadataOrValueFormat(false).valueDecoder(mem)
 	if err != nil {
 		return nil, err
 	}
 	d := &rowDecoder{f: f, parts: []valueDecoder{value}}
-	if part := f.part(true); len(part.columns) > 0 {
+	if part := f.metadataOrValueFormat(true); len(part.columns) > 0 {
 		metadata, err := newMetadataDecoder(part, mem)
 		if err != nil {
 			d.Release()
@@ -179,14 +179,14 @@ func (f *recordFormat) valueDecoder(mem memory.Allocator) (valueDecoder, error) 
 	case tidemill.KafkaAvro, tidemill.KafkaProtobuf:
 		return newSchemaDecoder(f, mem), nil
 	case tidemill.KafkaCSV:
-		records, err := f.records(file.CSV, mem, nil)
+		records, err := f.newTextParser(file.CSV, mem, nil)
 		return csvDecoder{records}, err
 	}
 	return newJSONDecoder(f, mem)
 }
 
-// records returns a parser of the columns in a text format. marker is as in file.RecordRules.
-func (f *recordFormat) records(format file.Format, mem memory.Allocator, marker func(int, []byte) bool) (*file.Records, error) {
+// newTextParser returns a parser of the columns in a text format. marker is as in file.RecordRules.
+func (f *recordFormat) newTextParser(format file.Format, mem memory.Allocator, marker func(int, []byte) bool) (*file.Records, error) {
 	records, err := file.NewRecords(format, f.schema, mem)
 	if err != nil {
 		return nil, err

@@ -21,26 +21,26 @@ func batch(base int64, records int) []byte {
 // at the end of the log. Records that arrive late are not skipped.
 func TestFences(t *testing.T) {
 	log := append(batch(0, 3), batch(4, 2)...)
-	if from, to, found := hole(log, 0, false); !found || from != 3 || to != 4 {
+	if from, to, found := firstOffsetGap(log, 0, false); !found || from != 3 || to != 4 {
 		t.Errorf("a hole [%d,%d): %v", from, to, found)
 	}
-	if from, to, found := hole(log, 0, true); found {
+	if from, to, found := firstOffsetGap(log, 0, true); found {
 		t.Errorf("a fence is a hole [%d,%d)", from, to)
 	}
-	var g gaps
+	var g gapDetector
 	for range gapFetches {
-		if next := g.next(6, 6, 7); next != 6 {
+		if next := g.resumeOffset(6, 6, 7); next != 6 {
 			t.Fatalf("passed over to %d at once", next)
 		}
 	}
-	if next := g.next(6, 6, 9); next != 7 {
+	if next := g.resumeOffset(6, 6, 9); next != 7 {
 		t.Errorf("passed over to %d: what came since may be a record", next)
 	}
-	if next := g.next(7, 9, 9); next != 9 {
+	if next := g.resumeOffset(7, 9, 9); next != 9 {
 		t.Errorf("records up to 9 lead to %d", next)
 	}
 	for range 2 * gapFetches {
-		if next := g.next(9, 9, 9+2*maxGap); next != 9 {
+		if next := g.resumeOffset(9, 9, 9+2*maxGap); next != 9 {
 			t.Fatalf("a broker that is late loses records up to %d", next)
 		}
 	}

@@ -31,8 +31,8 @@ type lastKey struct {
 	Rows   tidemill.Range `json:"rows"`
 }
 
-// record describes a topic: its partitions and all versions of its schema. It is stored in the index under keyTopic.
-type record struct {
+// topicRecord describes a topic: its partitions and all versions of its schema. It is stored in the index under keyTopic.
+type topicRecord struct {
 	Topic      string       `json:"topic"` // the topic's id, which detects an index that has outlived its topic
 	Partitions int          `json:"partitions"`
 	Former     []int        `json:"former,omitempty"` // earlier partition counts of the topic, oldest first
@@ -57,7 +57,7 @@ type index struct {
 	pos      int64
 	next     int64 // the offset that the next row gets
 	keys     map[string]lastKey
-	topicRec *record // the topic's record; nil if none has been written yet
+	topicRec *topicRecord // the topic's record; nil if none has been written yet
 }
 
 func newIndex(c *client, topic string, id topicID, p int) *index {
@@ -86,15 +86,15 @@ func (x *index) read(ctx context.Context, f func()) error {
 
 // refresh reads the index topic up to its current end. The caller holds the index's lock, x.busy.
 func (x *index) refresh(ctx context.Context) error {
-	end, err := x.c.list(ctx, x.topic, []int{x.p}, latest, false)
+	end, err := x.c.listOffsets(ctx, x.topic, []int{x.p}, latest, false)
 	if err != nil {
 		return err
 	}
 	if x.id == (topicID{}) && x.pos > end[0] {
-		return gone(strings.TrimSuffix(x.topic, indexSuffix))
+		return topicDeletedError(strings.TrimSuffix(x.topic, indexSuffix))
 	}
 	if x.pos == 0 && end[0] > 0 {
-		start, err := x.c.list(ctx, x.topic, []int{x.p}, earliest, false)
+		start, err := x.c.listOffsets(ctx, x.topic, []int{x.p}, earliest, false)
 		if err != nil {
 			return err
 		}
@@ -126,7 +126,7 @@ func (x *index) refresh(ctx context.Context) error {
 func (x *index) apply(r *kgo.Record) error {
 	switch key := string(r.Key); {
 	case key == keyTopic:
-		var s record
+		var s topicRecord
 		if err := json.Unmarshal(r.Value, &s); err != nil {
 			return err
 		}
@@ -152,9 +152,9 @@ func (x *index) apply(r *kgo.Record) error {
 	return nil
 }
 
-// entry returns the index record for an append of rows with the given key prefix and number. number is -1 for an append
+// appendRecordFor returns the index record for an append of rows with the given key prefix and number. number is -1 for an append
 // without a key.
-func (x *index) entry(prefix string, number int64, rows tidemill.Range) (*kgo.Record, error) {
+func (x *index) appendRecordFor(prefix string, number int64, rows tidemill.Range) (*kgo.Record, error) {
 	key := noKey
 	if number >= 0 {
 		key = keyAppend + prefix

@@ -20,7 +20,7 @@ import (
 // jsonValue returns the JSON text of a record, without any schema registry prefix. The prefix is unambiguous, because
 // JSON never begins with its first byte.
 func jsonValue(r *kgo.Record) []byte {
-	if _, n, ok := nameIn(r.Value); ok {
+	if _, n, ok := parseSchemaID(r.Value); ok {
 		return r.Value[n:]
 	}
 	return r.Value
@@ -36,7 +36,7 @@ func connectParts(record []byte) (schema, payload []byte, ok bool) {
 		return nil, nil, false
 	}
 	members := 0
-	ok = file.Members(record, func(name, value []byte) {
+	ok = file.ForEachJSONMember(record, func(name, value []byte) {
 		switch members++; string(name) {
 		case "schema":
 			schema = value
@@ -55,7 +55,7 @@ type jsonChange struct {
 	extended      bool   // whether the envelope has members that Debezium does not write
 }
 
-func changeOf(record []byte) jsonChange {
+func parseJSONChange(record []byte) jsonChange {
 	if !bytes.Contains(record, []byte(`"op"`)) && !bytes.Contains(record, []byte(`"__`)) {
 		return jsonChange{}
 	}
@@ -64,7 +64,7 @@ func changeOf(record []byte) jsonChange {
 		flat                     []byte
 		deleted, sourced, scalar bool
 	)
-	ok := file.Members(record, func(name, value []byte) {
+	ok := file.ForEachJSONMember(record, func(name, value []byte) {
 		switch string(name) {
 		case "op":
 			c.op = bytes.Trim(value, `"`)
@@ -97,9 +97,9 @@ func changeOf(record []byte) jsonChange {
 	return c
 }
 
-// converters holds the functions that decode the logical types, such as decimals and times, of one Kafka Connect
+// connectConverters holds the functions that decode the logical types, such as decimals and times, of one Kafka Connect
 // schema. There is one map each for the whole record, its payload, and the row before and after a change.
-type converters struct {
+type connectConverters struct {
 	whole, payload, before, after map[string]func([]byte) ([]byte, error)
 }
 
@@ -116,13 +116,13 @@ type jsonDecoder struct {
 	namesAfter   bool // whether a column name is a path in Debezium's envelope, such as after.amount
 	namesOther   bool // whether any column could be a field of the changed row
 
-	schemas     map[string]*converters // cached converters, keyed by the text of the Connect schema
+	schemas     map[string]*connectConverters // cached converters, keyed by the text of the Connect schema
 	layers      []file.Layer
 	unavailable bool // whether a used column of the current record holds the placeholder
 }
 
 func newJSONDecoder(f *recordFormat, mem memory.Allocator) (_ *jsonDecoder, err error) {
-	d := &jsonDecoder{f: f, schemas: map[string]*converters{}}
+	d := &jsonDecoder{f: f, schemas: map[string]*connectConverters{}}
 	for _, c := range f.schema.Fields() {
 		head, _, _ := strings.Cut(c.Name, ".")
 		name := strings.TrimPrefix(c.Name, "payload.")
@@ -130,12 +130,12 @@ func newJSONDecoder(f *recordFormat, mem memory.Allocator) (_ *jsonDecoder, err 
 		d.namesAfter = d.namesAfter || strings.HasPrefix(name, "after.")
 		d.namesOther = d.namesOther || !inEnvelope(name)
 	}
-	d.Records, err = f.records(file.JSONL, mem, d.marker)
+	d.Records, err = f.newTextParser(file.JSONL, mem, d.isMarker)
 	return d, err
 }
 
-// marker implements file.RecordRules.Marker.
-func (d *jsonDecoder) marker(column int, text []byte) bool {
+// isMarker implements file.RecordRules.Marker.
+func (d *jsonDecoder) isMarker(column int, text []byte) bool {
 	if c := &d.f.columns[column]; (text[0] == '-' || text[0] == '9' || text[0] == '2') && c.Type != "text" {
 		if len(text) < len("9223372036825200000") && !bytes.HasPrefix(bytes.TrimPrefix(text, []byte("-")), []byte("214")) {
 			return false
@@ -160,7 +160,7 @@ func (d *jsonDecoder) Parse(r *kgo.Record) error {
 
 func (d *jsonDecoder) parse(r *kgo.Record) error {
 	record := jsonValue(r)
-	row, convert := record, &converters{}
+	row, convert := record, &connectConverters{}
 	d.layers = d.layers[:0]
 	if schema, payload, ok := connectParts(record); ok {
 		row, convert = payload, d.convertersOf(schema)
@@ -171,8 +171,8 @@ func (d *jsonDecoder) parse(r *kgo.Record) error {
 	if isNull(row) {
 		return skippedError(tidemill.Deleted)
 	}
-	c := changeOf(row)
-	if err := d.f.changes.check(c.op, c.enveloped && (d.namesAfter || d.namesOther && !c.extended)); err != nil {
+	c := parseJSONChange(row)
+	if err := d.f.changes.checkOperation(c.op, c.enveloped && (d.namesAfter || d.namesOther && !c.extended)); err != nil {
 		return err
 	}
 	if !c.enveloped && len(row) == len(record) {
@@ -187,7 +187,7 @@ func (d *jsonDecoder) parse(r *kgo.Record) error {
 	return d.Records.Parse(record, d.layers...)
 }
 
-func (d *jsonDecoder) convertersOf(schema []byte) *converters {
+func (d *jsonDecoder) convertersOf(schema []byte) *connectConverters {
 	if c := d.schemas[string(schema)]; c != nil {
 		return c
 	}
@@ -195,10 +195,10 @@ func (d *jsonDecoder) convertersOf(schema []byte) *converters {
 		clear(d.schemas)
 	}
 	s := connectShape(schema)
-	of := func(layer *shape) map[string]func([]byte) ([]byte, error) {
+	of := func(layer *dataType) map[string]func([]byte) ([]byte, error) {
 		out := map[string]func([]byte) ([]byte, error){}
 		for _, c := range d.f.schema.Fields() {
-			switch _, found := layer.find(c.Name, nil); {
+			switch _, found := layer.findNestedField(c.Name, nil); {
 			case found == nil:
 			case found.kind == kindDecimal && (arrow.IsInteger(c.Type.ID()) || arrow.IsFloating(c.Type.ID()) || d.f.current):
 				out[c.Name] = found.connectDecimal
@@ -208,15 +208,15 @@ func (d *jsonDecoder) convertersOf(schema []byte) *converters {
 		}
 		return out
 	}
-	c := &converters{
-		whole: of(&shape{fields: []field{{name: "payload", shape: s}}}), payload: of(s), before: of(s.member("before")), after: of(s.member("after")),
+	c := &connectConverters{
+		whole: of(&dataType{fields: []field{{name: "payload", shape: s}}}), payload: of(s), before: of(s.fieldType("before")), after: of(s.fieldType("after")),
 	}
 	d.schemas[string(schema)] = c
 	return c
 }
 
 // connectDecimal converts a Kafka Connect decimal to a JSON number. By default, Connect writes the digits in base64.
-func (s *shape) connectDecimal(text []byte) ([]byte, error) {
+func (s *dataType) connectDecimal(text []byte) ([]byte, error) {
 	d := struct {
 		Scale int    `json:"scale"`
 		Value []byte `json:"value"`
@@ -238,7 +238,7 @@ func (s *shape) connectDecimal(text []byte) ([]byte, error) {
 
 // connectTime converts a Unix time in the schema's unit to a JSON string in RFC 3339 format. If current is true, an
 // infinite time becomes null.
-func (s *shape) connectTime(text []byte, current bool) ([]byte, error) {
+func (s *dataType) connectTime(text []byte, current bool) ([]byte, error) {
 	n, notWhole := strconv.ParseInt(string(text), 10, 64)
 	if notWhole != nil {
 		return text, nil

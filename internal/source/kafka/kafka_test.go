@@ -17,7 +17,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	goleak.VerifyTestMain(m,
 		// A library starts this goroutine once per process and never stops it.
 		goleak.IgnoreTopFunction("github.com/golang/glog.(*fileSink).flushDaemon"),

@@ -21,65 +21,65 @@ import (
 // protoType implements recordType for a Protobuf message.
 type protoType struct {
 	message protoreflect.MessageDescriptor
-	shape   *shape
+	shape   *dataType
 }
 
-func (t *protoType) describe() *shape { return t.shape }
-func (t *protoType) fullName() string { return string(t.message.FullName()) }
+func (t *protoType) describe() *dataType { return t.shape }
+func (t *protoType) fullName() string    { return string(t.message.FullName()) }
 func (t *protoType) name() string {
 	return strings.TrimPrefix(t.fullName(), string(t.message.ParentFile().Package())+".")
 }
 
-// positional reports whether Kafka Connect's converter has made the message. It numbers the fields by their position,
+// hasPositionalNumbers reports whether Kafka Connect's converter has made the message. It numbers the fields by their position,
 // so a table's columns get other numbers when one is dropped.
-func (t *protoType) positional() bool {
+func (t *protoType) hasPositionalNumbers() bool {
 	return t.shape.isChange() || t.name() == "Value" || strings.HasPrefix(t.name(), "ConnectDefault")
 }
 
-// messageShape returns the shape of a message with all its fields. known caches the shapes by message name, which lets
+// messageDataType returns the shape of a message with all its fields. known caches the shapes by message name, which lets
 // recursive messages terminate.
-func messageShape(m protoreflect.MessageDescriptor, known map[protoreflect.FullName]*shape) *shape {
+func messageDataType(m protoreflect.MessageDescriptor, known map[protoreflect.FullName]*dataType) *dataType {
 	if s := known[m.FullName()]; s != nil {
 		return s
 	}
-	s := &shape{kind: kindRecord, name: "message"}
+	s := &dataType{kind: kindRecord, name: "message"}
 	known[m.FullName()] = s
 	for i := range m.Fields().Len() {
 		fd := m.Fields().Get(i)
-		inner := itemShape(fd, known)
+		inner := itemDataType(fd, known)
 		switch {
 		case fd.IsMap():
-			inner = &shape{name: "map"}
+			inner = &dataType{name: "map"}
 		case fd.IsList():
-			inner = &shape{kind: listOf(inner.kind), name: "repeated " + inner.name}
+			inner = &dataType{kind: listOf(inner.kind), name: "repeated " + inner.name}
 		}
 		s.fields = append(s.fields, field{name: string(fd.Name()), shape: inner, number: int(fd.Number())})
 	}
 	return s
 }
 
-// itemShape returns the shape of one value of a field.
-func itemShape(fd protoreflect.FieldDescriptor, known map[protoreflect.FullName]*shape) *shape {
+// itemDataType returns the shape of one value of a field.
+func itemDataType(fd protoreflect.FieldDescriptor, known map[protoreflect.FullName]*dataType) *dataType {
 	m := fd.Message()
 	if m == nil {
-		return &shape{kind: scalarKind(fd.Kind()), name: fd.Kind().String(), wide: fd.Kind() == protoreflect.Uint64Kind || fd.Kind() == protoreflect.Fixed64Kind}
+		return &dataType{kind: scalarKind(fd.Kind()), name: fd.Kind().String(), wide: fd.Kind() == protoreflect.Uint64Kind || fd.Kind() == protoreflect.Fixed64Kind}
 	}
 	switch name := string(m.FullName()); wellKnown(m) {
 	case protoWrapper:
-		return itemShape(m.Fields().Get(0), known)
+		return itemDataType(m.Fields().Get(0), known)
 	case protoTimestamp, protoDate:
-		return &shape{kind: kindTime, unit: time.Microsecond, name: name}
+		return &dataType{kind: kindTime, unit: time.Microsecond, name: name}
 	case protoDuration:
-		return &shape{kind: kindFloat64, name: name}
+		return &dataType{kind: kindFloat64, name: name}
 	case protoDecimal:
-		return &shape{kind: kindDecimal, scale: anyScale, name: name}
+		return &dataType{kind: kindDecimal, scale: anyScale, name: name}
 	case protoOpaque:
-		return &shape{name: name}
+		return &dataType{name: name}
 	}
-	return messageShape(m, known)
+	return messageDataType(m, known)
 }
 
-func scalarKind(k protoreflect.Kind) kind {
+func scalarKind(k protoreflect.Kind) valueKind {
 	switch k {
 	case protoreflect.BoolKind:
 		return kindBool
@@ -145,9 +145,9 @@ func wellKnown(m protoreflect.MessageDescriptor) int {
 	return protoOrdinary
 }
 
-func (t *protoType) read(record []byte, b *binding, values []value) error {
+func (t *protoType) read(record []byte, b *binding, values []fieldValue) error {
 	m := dynamicpb.NewMessage(t.message)
-	selected, err := project(make([]byte, 0, min(len(record), 1<<10)), record, t.message, b, values)
+	selected, err := appendSelectedFields(make([]byte, 0, min(len(record), 1<<10)), record, t.message, b, values)
 	if err == nil {
 		err = proto.UnmarshalOptions{RecursionLimit: 4 * maxAvroDepth, AllowPartial: true}.Unmarshal(selected, m)
 	}
@@ -157,9 +157,9 @@ func (t *protoType) read(record []byte, b *binding, values []value) error {
 	return readMessage(m, t.shape, b, values)
 }
 
-// project appends the fields of an encoded message that b selects to dst. The library would decode all fields, and needs
+// appendSelectedFields appends the fields of an encoded message that b selects to dst. The library would decode all fields, and needs
 // hundreds of bytes for each nested message. A text that is not UTF-8 is left out, and marked as faulty in values.
-func project(dst, message []byte, md protoreflect.MessageDescriptor, b *binding, values []value) ([]byte, error) {
+func appendSelectedFields(dst, message []byte, md protoreflect.MessageDescriptor, b *binding, values []fieldValue) ([]byte, error) {
 	var required []protowire.Number
 	for len(message) > 0 {
 		number, wire, tag := protowire.ConsumeTag(message)
@@ -175,7 +175,7 @@ func project(dst, message []byte, md protoreflect.MessageDescriptor, b *binding,
 		if fd == nil {
 			continue
 		}
-		if !encodes(wire, fd) {
+		if !acceptsWireType(wire, fd) {
 			return nil, errWireType(fd)
 		}
 		if fd.Cardinality() == protoreflect.Required && !slices.Contains(required, number) {
@@ -190,7 +190,7 @@ func project(dst, message []byte, md protoreflect.MessageDescriptor, b *binding,
 		case inner == nil && wire == protowire.BytesType: // keep it without content, because it clears the oneof's other fields
 			dst = append(append(dst, whole[:tag]...), 0)
 		case inner != nil && len(inner.slots) == 0 && wire == protowire.BytesType:
-			nested, err := project(nil, content, fd.Message(), inner, values)
+			nested, err := appendSelectedFields(nil, content, fd.Message(), inner, values)
 			if err != nil {
 				return nil, err
 			}
@@ -209,8 +209,8 @@ func project(dst, message []byte, md protoreflect.MessageDescriptor, b *binding,
 	return dst, nil
 }
 
-// encodes reports whether a field may be encoded with a wire type.
-func encodes(wire protowire.Type, fd protoreflect.FieldDescriptor) bool {
+// acceptsWireType reports whether a field may be encoded with a wire type.
+func acceptsWireType(wire protowire.Type, fd protoreflect.FieldDescriptor) bool {
 	packed := wire == protowire.BytesType && fd.IsList()
 	switch fd.Kind() {
 	case protoreflect.StringKind, protoreflect.BytesKind, protoreflect.MessageKind:
@@ -230,7 +230,7 @@ func errWireType(fd protoreflect.FieldDescriptor) error {
 }
 
 // readMessage copies the fields of the Protobuf message m that b selects into their elements of values.
-func readMessage(m protoreflect.Message, s *shape, b *binding, values []value) error {
+func readMessage(m protoreflect.Message, s *dataType, b *binding, values []fieldValue) error {
 	if err := checkWireTypes(m); err != nil {
 		return err
 	}
@@ -246,7 +246,7 @@ func readMessage(m protoreflect.Message, s *shape, b *binding, values []value) e
 		if own.kind != kindRecord {
 			v := &values[inner.slots[0]]
 			v.fault = cmp.Or(v.fault, v.setField(fd, m.Get(fd), own))
-			inner.share(values)
+			inner.copyToOtherSlots(values)
 		} else if err := readMessage(m.Get(fd).Message(), own, inner, values); err != nil {
 			return fmt.Errorf("field %q: %w", fd.Name(), err)
 		}
@@ -270,13 +270,13 @@ func checkWireTypes(m protoreflect.Message) error {
 	return nil
 }
 
-func (v *value) setField(fd protoreflect.FieldDescriptor, from protoreflect.Value, s *shape) error {
+func (v *fieldValue) setField(fd protoreflect.FieldDescriptor, from protoreflect.Value, s *dataType) error {
 	if !fd.IsList() {
 		return v.setProto(fd, from)
 	}
 	v.kind = s.kind
 	for i := range from.List().Len() {
-		var item value
+		var item fieldValue
 		if err := item.setProto(fd, from.List().Get(i)); err != nil {
 			return err
 		}
@@ -289,7 +289,7 @@ func (v *value) setField(fd protoreflect.FieldDescriptor, from protoreflect.Valu
 }
 
 // setProto sets v to one value of a field.
-func (v *value) setProto(fd protoreflect.FieldDescriptor, from protoreflect.Value) error {
+func (v *fieldValue) setProto(fd protoreflect.FieldDescriptor, from protoreflect.Value) error {
 	if fd.Message() != nil {
 		return v.setWellKnown(from.Message())
 	}
@@ -323,7 +323,7 @@ func (v *value) setProto(fd protoreflect.FieldDescriptor, from protoreflect.Valu
 	return nil
 }
 
-func (v *value) setWellKnown(m protoreflect.Message) error {
+func (v *fieldValue) setWellKnown(m protoreflect.Message) error {
 	if err := checkWireTypes(m); err != nil {
 		return err
 	}

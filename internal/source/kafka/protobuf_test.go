@@ -90,7 +90,7 @@ func TestProtobuf(t *testing.T) {
 	expect(t, tidemill.KafkaSpec{Format: k.Format, Proto: protoWide, Message: "Order.Card", Schema: columnList("country:text")}, []byte{0x0a, 1, 'F'}, "F")
 
 	_, typ, _ := parseProto(protoWide, "", true)
-	columns, leaves := columnsOf(typ.describe(), nil)
+	columns, leaves := columnsForType(typ.describe(), nil)
 	const want = "tags (map), pairs (repeated message), extra (google.protobuf.Any), parent (a record that contains itself)"
 	if notes := leftOut(leaves, columns); len(notes) != 1 || !strings.HasSuffix(notes[0], want) {
 		t.Errorf("notes %q, want %s", notes, want)

@@ -81,14 +81,14 @@ func parseProto(text, name string, current bool) (*protoSchema, recordType, erro
 func (s *protoSchema) record(name string) (recordType, error) {
 	var names []string
 	for queue := []protoreflect.MessageDescriptors{s.file.Messages()}; len(queue) > 0; queue = queue[1:] {
-		for _, m := range declared(queue[0]) {
+		for _, m := range declaredMessages(queue[0]) {
 			if full := string(m.FullName()); name == "" || strings.HasSuffix("."+full, "."+name) {
 				return s.typeOf(m), nil
 			}
 			names, queue = append(names, string(m.FullName())), append(queue, m.Messages())
 		}
 	}
-	return nil, tidemill.Invalid("the Protobuf schema has no message %q", "it has "+abbreviate(names), name)
+	return nil, tidemill.Invalid("the Protobuf schema has no message %q", "it has "+joinFirstNames(names), name)
 }
 
 // compileProto compiles a .proto file. imports holds the text of other files by their paths. No file is read from disk.
@@ -202,8 +202,8 @@ func affectsDecoding(o *descriptorpb.UninterpretedOption) bool {
 	}, strings.Join(parts, "."))
 }
 
-// declared returns the messages that the file's text declares, without the entries of maps.
-func declared(list protoreflect.MessageDescriptors) []protoreflect.MessageDescriptor {
+// declaredMessages returns the messages that the file's text declares, without the entries of maps.
+func declaredMessages(list protoreflect.MessageDescriptors) []protoreflect.MessageDescriptor {
 	out := make([]protoreflect.MessageDescriptor, list.Len())
 	for i := range out {
 		out[i] = list.Get(i)
@@ -222,7 +222,7 @@ func (s *protoSchema) pick(b []byte) (recordType, int, error) {
 	}
 	for list := s.file.Messages(); count > 0; count-- {
 		i, n := binary.Varint(b[at:])
-		messages := declared(list)
+		messages := declaredMessages(list)
 		if n <= 0 || i < 0 || i >= int64(len(messages)) {
 			return nil, 0, errIndex
 		}
@@ -237,7 +237,7 @@ func (s *protoSchema) typeOf(m protoreflect.MessageDescriptor) *protoType {
 	defer s.mu.Unlock()
 	t := s.types[m.FullName()]
 	if t == nil {
-		t = &protoType{message: m, shape: messageShape(m, map[protoreflect.FullName]*shape{})}
+		t = &protoType{message: m, shape: messageDataType(m, map[protoreflect.FullName]*dataType{})}
 		s.types[m.FullName()] = t
 	}
 	return t

@@ -38,7 +38,7 @@ func newArrowReader(p *partition, offset, at, end int64) *arrowReader {
 }
 
 // decode converts the frames of one fetch to batches whose ranges are row offsets.
-func (r *arrowReader) decode(ctx context.Context, got fetched, _ int64) (out []decoded, err error) {
+func (r *arrowReader) decode(ctx context.Context, got fetchResult, _ int64) (out []decodedBatch, err error) {
 	expect := r.expect
 	for _, rec := range got.records {
 		f, err := frame.Parse(rec.Value)
@@ -52,29 +52,29 @@ func (r *arrowReader) decode(ctx context.Context, got fetched, _ int64) (out []d
 			continue
 		}
 		if f.First > expect {
-			if err := r.dropped(ctx, expect); err != nil {
-				return release(out, err)
+			if err := r.checkRetained(ctx, expect); err != nil {
+				return releaseBatches(out, err)
 			}
-			out = append(out, r.lost(expect, f.First, fmt.Sprintf("%v: offsets [%d,%d) are missing from the log", r.part, expect, f.First)))
+			out = append(out, r.handleMissingRows(expect, f.First, fmt.Sprintf("%v: offsets [%d,%d) are missing from the log", r.part, expect, f.First)))
 		}
 		expect = f.Next()
 		b, err := r.decoders.Rows(ctx, f)
 		switch {
 		case errors.Is(err, tidemill.ErrCorrupt):
-			out = append(out, r.lost(f.First, expect, fmt.Sprintf("%v, Kafka's offset %d: %v", r.part, rec.Offset, err)))
+			out = append(out, r.handleMissingRows(f.First, expect, fmt.Sprintf("%v, Kafka's offset %d: %v", r.part, rec.Offset, err)))
 		case err != nil:
-			return release(out, err)
+			return releaseBatches(out, err)
 		default:
 			batch := tidemill.Batch{Partition: r.part.p, Range: tidemill.Range{First: f.First, Next: expect}, Rows: b, Appended: rec.Timestamp}
-			out = append(out, decoded{Batch: batch, write: writeOf(rec)})
+			out = append(out, decodedBatch{Batch: batch, write: writeHeaderValue(rec)})
 		}
 	}
 	r.expect = expect
 	return out, nil
 }
 
-// writeOf returns the value of a record's source.WriteHeader, or "" if it has none.
-func writeOf(rec *kgo.Record) string {
+// writeHeaderValue returns the value of a record's source.WriteHeader, or "" if it has none.
+func writeHeaderValue(rec *kgo.Record) string {
 	for _, h := range rec.Headers {
 		if h.Key == source.WriteHeader {
 			return string(h.Value)
@@ -83,22 +83,22 @@ func writeOf(rec *kgo.Record) string {
 	return ""
 }
 
-// lost handles the rows [first, next) that are missing from the log. It logs them, and returns an empty batch that
+// handleMissingRows handles the rows [first, next) that are missing from the log. It logs them, and returns an empty batch that
 // lists their offsets as bad records.
-func (r *arrowReader) lost(first, next int64, why string) decoded {
+func (r *arrowReader) handleMissingRows(first, next int64, why string) decodedBatch {
 	r.part.t.s.cfg.Logger.Warn("rows of the stream are lost", "partition", r.part.String(), "first", first, "next", next, "why", why)
 	none := array.NewRecordBuilder(memory.DefaultAllocator, r.part.t.schema())
 	defer none.Release()
-	return decoded{Batch: tidemill.Batch{
+	return decodedBatch{Batch: tidemill.Batch{
 		Partition: r.part.p, Range: tidemill.Range{First: first, Next: next}, Rows: none.NewRecordBatch(), Bad: []tidemill.BadRecord{{Offset: first, Reason: why}},
 	}}
 }
 
-// dropped returns an error if retention has deleted the row at offset.
-func (r *arrowReader) dropped(ctx context.Context, offset int64) error {
+// checkRetained returns an error if retention has deleted the row at offset.
+func (r *arrowReader) checkRetained(ctx context.Context, offset int64) error {
 	first, _, err := r.part.bounds(ctx)
 	if err == nil && first > offset {
-		err = expired(r.part.t.name, r.part.p, offset, first)
+		err = expiredOffsetError(r.part.t.name, r.part.p, offset, first)
 	}
 	return err
 }
@@ -127,8 +127,10 @@ func (r *arrowReader) Next(ctx context.Context, limit int) (tidemill.Batch, erro
 	}
 }
 
-// AppendStamps implements source.Stamper.
-func (r *arrowReader) AppendStamps(dst []source.Stamp) []source.Stamp { return r.cur.AppendStamps(dst) }
+// AppendStamps implements source.StampReader.
+func (r *arrowReader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
+	return r.cur.AppendStamps(dst)
+}
 
 // Buffered implements source.Reader.
 func (r *arrowReader) Buffered() (int, int64) {
@@ -152,7 +154,7 @@ type plainReader struct {
 	a      *prefetcher
 	dec    recordDecoder // decoder of the records; used only by the prefetcher's goroutine
 	format *recordFormat
-	cur    decoded
+	cur    decodedBatch
 	last   []int64 // the timestamps of the rows that Next returned last
 	pos    int64
 	name   string
@@ -175,7 +177,7 @@ func newPlainReader(t *plainTopic, p int, offset, end int64) (*plainReader, erro
 }
 
 // decode converts the records in [from, got.next) to one batch, which may have no rows.
-func (r *plainReader) decode(ctx context.Context, got fetched, from int64) ([]decoded, error) {
+func (r *plainReader) decode(ctx context.Context, got fetchResult, from int64) ([]decodedBatch, error) {
 	// Fetch the schemas before decoding, so that a registry outage causes a retry instead of bad records.
 	if err := r.format.fetchSchemas(ctx, got.records); err != nil {
 		return nil, err
@@ -206,7 +208,7 @@ func (r *plainReader) decode(ctx context.Context, got fetched, from int64) ([]de
 	if int64(len(b.Offsets)) == b.Range.Next-b.Range.First {
 		b.Offsets = nil
 	}
-	return []decoded{{Batch: b, times: times}}, nil
+	return []decodedBatch{{Batch: b, times: times}}, nil
 }
 
 // Next implements source.Reader.
@@ -224,23 +226,23 @@ func (r *plainReader) Next(ctx context.Context, limit int) (tidemill.Batch, erro
 	b := r.cur
 	limit = max(1, limit)
 	if b.Rows.NumRows() <= int64(limit) {
-		r.cur, r.last = decoded{}, b.times
+		r.cur, r.last = decodedBatch{}, b.times
 		r.pos = b.Range.Next
 		return b.Batch, nil
 	}
 	at := b.Offset(limit)
 	out := b.Slice(tidemill.Range{First: b.Range.First, Next: at})
-	r.cur = decoded{Batch: b.Slice(tidemill.Range{First: at, Next: b.Range.Next}), times: b.times[limit:]}
+	r.cur = decodedBatch{Batch: b.Slice(tidemill.Range{First: at, Next: b.Range.Next}), times: b.times[limit:]}
 	r.last = b.times[:limit]
 	b.Rows.Release()
 	r.pos = at
 	return out, nil
 }
 
-// AppendStamps implements source.Stamper.
-func (r *plainReader) AppendStamps(dst []source.Stamp) []source.Stamp {
+// AppendStamps implements source.StampReader.
+func (r *plainReader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
 	for _, t := range r.last {
-		dst = append(dst, source.Stamp{Time: t, Of: source.OwnTime})
+		dst = append(dst, source.WriteStamp{Time: t, Of: source.OwnTime})
 	}
 	return dst
 }
@@ -262,7 +264,7 @@ func (r *plainReader) Close() error {
 	r.a.close()
 	if r.cur.Rows != nil {
 		r.cur.Rows.Release()
-		r.cur = decoded{}
+		r.cur = decodedBatch{}
 	}
 	return nil
 }

@@ -22,8 +22,8 @@ type Router struct {
 }
 
 var (
-	_ source.SpecOpener = (*Router)(nil)
-	_ source.Completer  = (*Router)(nil)
+	_ source.SpecOpener    = (*Router)(nil)
+	_ source.SpecCompleter = (*Router)(nil)
 )
 
 // NewRouter returns a Router that wraps the given stream. The caller still owns that stream. cfg.Spec is not used.

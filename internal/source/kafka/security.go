@@ -16,8 +16,8 @@ import (
 	"github.com/tidemill/tidemill/internal/patherr"
 )
 
-// security returns the client options for TLS and SASL. It reads the files that the spec names.
-func (c *Config) security() ([]kgo.Opt, error) {
+// securityOptions returns the client options for TLS and SASL. It reads the files that the spec names.
+func (c *Config) securityOptions() ([]kgo.Opt, error) {
 	var opts []kgo.Opt
 	switch {
 	case c.Dial != nil:
@@ -30,7 +30,7 @@ func (c *Config) security() ([]kgo.Opt, error) {
 		opts = append(opts, kgo.DialTLSConfig(cfg))
 	}
 	if c.Spec.SASL != nil {
-		m, err := mechanism(c.Spec.SASL)
+		m, err := saslMechanism(c.Spec.SASL)
 		if err != nil {
 			return nil, err
 		}
@@ -79,7 +79,7 @@ func tlsConfig(spec *tidemill.KafkaTLS) (*tls.Config, error) {
 	return cfg, nil
 }
 
-func mechanism(spec *tidemill.KafkaSASL) (sasl.Mechanism, error) {
+func saslMechanism(spec *tidemill.KafkaSASL) (sasl.Mechanism, error) {
 	secret, err := readFile("sasl.password_file", spec.PasswordFile)
 	if err != nil {
 		return nil, err

@@ -25,12 +25,12 @@ func TestPlainStamps(t *testing.T) {
 			t.Fatal(err)
 		}
 		var recs []*kgo.Record
-		var want []source.Stamp
+		var want []source.WriteStamp
 		for i, ms := range []int64{5000, 3000, 4000, -1, 9000, 7000} { // -1 means that the record has no timestamp
 			rec := &kgo.Record{Topic: format, Value: notRecord, Timestamp: time.UnixMilli(ms)}
 			if i != 2 {
 				rec.Value = record(format, int64(i), "a")
-				want = append(want, source.Stamp{Time: max(0, ms) * 1e6, Of: source.OwnTime})
+				want = append(want, source.WriteStamp{Time: max(0, ms) * 1e6, Of: source.OwnTime})
 			}
 			recs = append(recs, rec)
 		}
@@ -42,7 +42,7 @@ func TestPlainStamps(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, limit := range []int{1, 2, 100} {
-			if got := sourcetest.Stamps(ctx, t, top, 0, 1, limit); !slices.Equal(got, want[1:]) {
+			if got := sourcetest.ReadStamps(ctx, t, top, 0, 1, limit); !slices.Equal(got, want[1:]) {
 				t.Errorf("%s in batches of %d: got %v, want %v", format, limit, got, want[1:])
 			}
 		}
@@ -74,7 +74,7 @@ func TestWriteTooLargeForTheBroker(t *testing.T) {
 	if _, err := source.AppendWrite(ctx, top, 0, rec, "", source.Write{Time: 1, Of: 2, Index: []int32{0, 1}}); err != nil || !refused.Load() {
 		t.Fatalf("refused: %v, error: %v", refused.Load(), err)
 	}
-	if got := sourcetest.Stamps(ctx, t, top, 0, 0, 10); len(got) != 2 || got[0].Of != source.AppendTime {
+	if got := sourcetest.ReadStamps(ctx, t, top, 0, 0, 10); len(got) != 2 || got[0].Of != source.AppendTime {
 		t.Errorf("got %v", got)
 	}
 }

@@ -21,8 +21,8 @@ type Stream struct {
 	cfg    Config
 	secure []kgo.Opt
 	c      *client
-	polls  *polls        // fetch requests shared by all readers
-	plain  *recordFormat // decoding settings for plain records; nil for format arrow
+	polls  *sharedFetcher // fetch requests shared by all readers
+	plain  *recordFormat  // decoding settings for plain records; nil for format arrow
 
 	mu     sync.Mutex
 	topics map[string]*arrowTopic // guarded by mu; open topic handles, shared so that appends to a partition are serialized
@@ -56,7 +56,7 @@ func newStream(cfg Config) (*Stream, error) {
 			return nil, err
 		}
 	}
-	if s.secure, err = cfg.security(); err != nil {
+	if s.secure, err = cfg.securityOptions(); err != nil {
 		return nil, err
 	}
 	if s.c, err = newClient(&s.cfg, s.secure); err != nil {
@@ -71,7 +71,7 @@ func newStream(cfg Config) (*Stream, error) {
 	return s, nil
 }
 
-func (s *Stream) check() error {
+func (s *Stream) checkOpen() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -101,7 +101,7 @@ func (s *Stream) readOnly(what string) error {
 // Create implements source.Stream. For format arrow it creates the topic and its index, and adopts an existing Kafka
 // topic if that is empty. A topic of plain records must already exist.
 func (s *Stream) Create(ctx context.Context, name string, partitions int, schema *arrow.Schema) (source.Topic, error) {
-	if err := errors.Join(s.checkName(name), source.CheckPartitions(name, partitions), s.check()); err != nil {
+	if err := errors.Join(s.checkName(name), source.CheckPartitions(name, partitions), s.checkOpen()); err != nil {
 		return nil, err
 	}
 	if s.plain != nil {
@@ -120,7 +120,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 			return nil, err
 		}
 		if schema != nil {
-			if err := rows.Compatible(s.plain.schema, schema); err != nil {
+			if err := rows.CheckCompatible(s.plain.schema, schema); err != nil {
 				return nil, fmt.Errorf("topic %q: %w", name, err)
 			}
 		}
@@ -134,36 +134,36 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 	}
 	t, err := s.openArrow(ctx, name)
 	if errors.Is(err, tidemill.ErrNotFound) && schema != nil {
-		t, err = s.make(ctx, name, partitions, schema)
+		t, err = s.createWithIndex(ctx, name, partitions, schema)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err := source.CheckExisting(name, len(t.all()), partitions); err != nil {
+	if err := source.CheckExisting(name, len(t.knownPartitions()), partitions); err != nil {
 		return nil, err
 	}
 	if schema != nil {
-		if err := rows.Compatible(t.schema(), schema); err != nil {
+		if err := rows.CheckCompatible(t.schema(), schema); err != nil {
 			return nil, fmt.Errorf("topic %q: %w", name, err)
 		}
 	}
 	return t, nil
 }
 
-// make creates a topic and its index, or completes a creation that was interrupted.
-func (s *Stream) make(ctx context.Context, name string, partitions int, schema *arrow.Schema) (*arrowTopic, error) {
+// createWithIndex creates a topic and its index, or completes a creation that was interrupted.
+func (s *Stream) createWithIndex(ctx context.Context, name string, partitions int, schema *arrow.Schema) (*arrowTopic, error) {
 	edit, err := newSchemaEdit(schema)
 	if err != nil {
 		return nil, err
 	}
 	// Disable retention, so that only an operator removes rows. Use the brokers' timestamps, so that times increase
 	// with offsets.
-	if err := s.c.create(ctx, name, max(1, partitions), map[string]string{
+	if err := s.c.createTopic(ctx, name, max(1, partitions), map[string]string{
 		"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1", "message.timestamp.type": "LogAppendTime",
 	}, "message.timestamp.type"); err != nil {
 		return nil, err
 	}
-	data, err := s.c.until(ctx, name, meta.settled)
+	data, err := s.c.pollMetadataUntil(ctx, name, topicMetadata.hasAllLeaders)
 	if err != nil {
 		return nil, err
 	}
@@ -171,7 +171,7 @@ func (s *Stream) make(ctx context.Context, name string, partitions int, schema *
 		return nil, err
 	}
 	for p := range data.leaders {
-		switch _, end, err := s.c.bounds(ctx, name, p); {
+		switch _, end, err := s.c.committedRange(ctx, name, p); {
 		case err != nil:
 			return nil, err
 		case end > 0:
@@ -179,41 +179,41 @@ func (s *Stream) make(ctx context.Context, name string, partitions int, schema *
 		}
 	}
 	for {
-		if err := s.c.create(ctx, name+indexSuffix, len(data.leaders), map[string]string{
+		if err := s.c.createTopic(ctx, name+indexSuffix, len(data.leaders), map[string]string{
 			"cleanup.policy": "compact", "segment.bytes": "16777216", "min.cleanable.dirty.ratio": "0.1",
 		}, "segment.bytes", "min.cleanable.dirty.ratio"); err != nil {
 			return nil, err
 		}
-		ix, err := s.c.until(ctx, name+indexSuffix, meta.settled)
+		ix, err := s.c.pollMetadataUntil(ctx, name+indexSuffix, topicMetadata.hasAllLeaders)
 		if err != nil {
 			return nil, err
 		}
 		t := newArrowTopic(s, name, data, ix)
-		stale, err := t.begin(ctx, data, ix, edit)
+		stale, err := t.initMetadata(ctx, data, ix, edit)
 		if err == nil && !stale {
-			stale, err = t.orphaned(ctx)
+			stale, err = t.hasOrphanedIndex(ctx)
 		}
 		if !stale {
 			if err != nil {
-				t.release()
+				t.closeProducers()
 				return nil, err
 			}
-			return s.share(t), nil
+			return s.sharedHandle(t), nil
 		}
 		// The index was left behind by an unfinished deletion of an earlier topic with this name.
-		t.release()
-		if err := s.erase(ctx, name+indexSuffix, ix.id); err != nil {
+		t.closeProducers()
+		if err := s.deleteAndWait(ctx, name+indexSuffix, ix.id); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// share returns the existing handle for t's topic if there is one. Otherwise it registers and returns t.
-func (s *Stream) share(t *arrowTopic) *arrowTopic {
+// sharedHandle returns the existing handle for t's topic if there is one. Otherwise it registers and returns t.
+func (s *Stream) sharedHandle(t *arrowTopic) *arrowTopic {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if other := s.topics[t.name]; other != nil && other.id == t.id {
-		t.release()
+		t.closeProducers()
 		return other
 	}
 	if !s.closed {
@@ -224,7 +224,7 @@ func (s *Stream) share(t *arrowTopic) *arrowTopic {
 
 // Open implements source.Stream.
 func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
-	if err := errors.Join(s.checkName(name), s.check()); err != nil {
+	if err := errors.Join(s.checkName(name), s.checkOpen()); err != nil {
 		return nil, err
 	}
 	if s.plain == nil {
@@ -234,7 +234,7 @@ func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
 		}
 		return t, nil
 	}
-	m, err := s.c.one(ctx, name)
+	m, err := s.c.fetchTopicMetadata(ctx, name)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, s.notFound(ctx, name)
 	}
@@ -258,7 +258,7 @@ func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
 
 // openArrow returns the shared handle of a topic, and creates it if there is none for the topic's current incarnation.
 func (s *Stream) openArrow(ctx context.Context, name string) (*arrowTopic, error) {
-	_, found, err := s.c.all(ctx, name, name+indexSuffix)
+	_, found, err := s.c.fetchMetadata(ctx, name, name+indexSuffix)
 	if err != nil {
 		return nil, err
 	}
@@ -282,21 +282,21 @@ func (s *Stream) openArrow(ctx context.Context, name string) (*arrowTopic, error
 			delete(s.topics, name)
 		}
 		s.mu.Unlock()
-		t.release()
+		t.closeProducers()
 	}
 	t = newArrowTopic(s, name, data, ix)
 	err = t.refresh(ctx)
 	if err == nil {
 		var stale bool
-		if stale, err = t.orphaned(ctx); stale {
+		if stale, err = t.hasOrphanedIndex(ctx); stale {
 			err = fmt.Errorf("topic %q was deleted and recreated, but its index was not: %w", name, tidemill.ErrNotFound)
 		}
 	}
 	if err != nil {
-		t.release()
+		t.closeProducers()
 		return nil, err
 	}
-	return s.share(t), nil
+	return s.sharedHandle(t), nil
 }
 
 func (s *Stream) notFound(ctx context.Context, name string) error {
@@ -309,10 +309,10 @@ func (s *Stream) notFound(ctx context.Context, name string) error {
 
 // Topics implements source.Stream. For format arrow it lists only the topics that have an index.
 func (s *Stream) Topics(ctx context.Context) ([]string, error) {
-	if err := s.check(); err != nil {
+	if err := s.checkOpen(); err != nil {
 		return nil, err
 	}
-	_, found, err := s.c.all(ctx)
+	_, found, err := s.c.fetchMetadata(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -330,13 +330,13 @@ func (s *Stream) Topics(ctx context.Context) ([]string, error) {
 // Delete implements source.Stream. It deletes the rows before the index, because a leftover index is recognized as
 // stale by the topic id in it.
 func (s *Stream) Delete(ctx context.Context, name string) error {
-	if err := errors.Join(s.checkName(name), s.check()); err != nil {
+	if err := errors.Join(s.checkName(name), s.checkOpen()); err != nil {
 		return err
 	}
 	if s.plain != nil {
 		return s.readOnly("delete topic " + name)
 	}
-	_, found, err := s.c.all(ctx, name, name+indexSuffix)
+	_, found, err := s.c.fetchMetadata(ctx, name, name+indexSuffix)
 	if err != nil {
 		return err
 	}
@@ -349,11 +349,11 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 		return tidemill.Invalid("topic %q has no Tidemill index", "delete it with Kafka's own tools", name)
 	}
 	if ok {
-		if err := s.erase(ctx, name, data.id); err != nil {
+		if err := s.deleteAndWait(ctx, name, data.id); err != nil {
 			return err
 		}
 	}
-	if err := s.erase(ctx, name+indexSuffix, ix.id); err != nil {
+	if err := s.deleteAndWait(ctx, name+indexSuffix, ix.id); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -362,7 +362,7 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 	s.mu.Unlock()
 	if t != nil {
 		t.markDeleted()
-		t.release()
+		t.closeProducers()
 	}
 	if !ok {
 		return s.notFound(ctx, name)
@@ -370,12 +370,12 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 	return nil
 }
 
-// erase deletes a topic and waits until it has disappeared from the metadata.
-func (s *Stream) erase(ctx context.Context, topic string, id topicID) error {
-	if err := s.c.remove(ctx, topic); err != nil {
+// deleteAndWait deletes a topic and waits until it has disappeared from the metadata.
+func (s *Stream) deleteAndWait(ctx context.Context, topic string, id topicID) error {
+	if err := s.c.deleteTopic(ctx, topic); err != nil {
 		return err
 	}
-	_, err := s.c.until(ctx, topic, func(m meta) bool { return len(m.leaders) == 0 || m.id != id })
+	_, err := s.c.pollMetadataUntil(ctx, topic, func(m topicMetadata) bool { return len(m.leaders) == 0 || m.id != id })
 	return err
 }
 
@@ -390,7 +390,7 @@ func (s *Stream) Close() error {
 		return nil
 	}
 	for _, t := range topics {
-		t.release()
+		t.closeProducers()
 	}
 	s.c.Close()
 	s.polls.close()

@@ -16,10 +16,10 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// value holds a decoded field of an Avro or Protobuf record until it is appended to a column.
-type value struct {
-	kind   kind  // kind of the value; kindNone means null
-	i      int64 // value of a boolean, integer, enum or time
+// fieldValue holds a decoded field of an Avro or Protobuf record until it is appended to a column.
+type fieldValue struct {
+	kind   valueKind // kind of the value; kindNone means null
+	i      int64     // value of a boolean, integer, enum or time
 	f      float64
 	b      []byte        // value of a text or bytes field, or a decimal's digits in big-endian two's complement
 	unit   time.Duration // unit of a time value; 0 if the time is held as text
@@ -35,10 +35,12 @@ type value struct {
 }
 
 // reset makes v null, and keeps its buffers.
-func (v *value) reset() { *v = value{ints: v.ints[:0], floats: v.floats[:0], texts: v.texts[:0]} }
+func (v *fieldValue) reset() {
+	*v = fieldValue{ints: v.ints[:0], floats: v.floats[:0], texts: v.texts[:0]}
+}
 
 // set makes v a copy of another value. The lists are copied, not shared.
-func (v *value) set(from *value) {
+func (v *fieldValue) set(from *fieldValue) {
 	ints, floats, texts := append(v.ints[:0], from.ints...), append(v.floats[:0], from.floats...), append(v.texts[:0], from.texts...)
 	*v = *from
 	v.ints, v.floats, v.texts = ints, floats, texts
@@ -46,7 +48,7 @@ func (v *value) set(from *value) {
 
 // convert converts v to the column type t, in preparation for appendTo. v's shape must fit t. unit is the unit of the
 // column's Unix times, or 0.
-func (v *value) convert(t arrow.DataType, unit time.Duration) (err error) {
+func (v *fieldValue) convert(t arrow.DataType, unit time.Duration) (err error) {
 	if v.kind == kindNone || v.fault != nil {
 		return v.fault
 	}
@@ -78,7 +80,7 @@ func (v *value) convert(t arrow.DataType, unit time.Duration) (err error) {
 	return nil
 }
 
-func (v *value) toFloat() (err error) {
+func (v *fieldValue) toFloat() (err error) {
 	switch v.kind {
 	case kindFloat32, kindFloat64:
 	case kindText, kindDecimal:
@@ -96,7 +98,7 @@ func (v *value) toFloat() (err error) {
 	return nil
 }
 
-func (v *value) toMicros(unit time.Duration) (err error) {
+func (v *fieldValue) toMicros(unit time.Duration) (err error) {
 	switch {
 	case v.kind == kindTime && v.unit > 0:
 		v.i, err = file.UnixMicros(v.i, 0, v.unit)
@@ -142,7 +144,7 @@ func decimalText(digits []byte, scale int) ([]byte, error) {
 }
 
 // appendTo adds a converted value to its column.
-func (v *value) appendTo(b array.Builder) {
+func (v *fieldValue) appendTo(b array.Builder) {
 	if v.kind == kindNone {
 		b.AppendNull()
 		return
@@ -183,7 +185,7 @@ func (v *value) appendTo(b array.Builder) {
 const maxListBytes = 16 << 20
 
 // add appends an item to the list v. A null item becomes NaN among floats, and is otherwise dropped.
-func (v *value) add(item *value) {
+func (v *fieldValue) add(item *fieldValue) {
 	switch {
 	case v.fault != nil:
 	case item.fault != nil:
@@ -210,14 +212,14 @@ var errListItem = errors.New("an item of the list is null, or not a whole number
 
 // isMissing reports whether v stands for a missing value in a column of type t: NaN, an infinite time, or a word such
 // as NA. unit is that of the column.
-func (v *value) isMissing(t arrow.DataType, unit time.Duration) bool {
+func (v *fieldValue) isMissing(t arrow.DataType, unit time.Duration) bool {
 	switch {
 	case t.ID() == arrow.STRING:
 		return false
 	case v.kind == kindFloat32 || v.kind == kindFloat64:
 		return math.IsNaN(v.f)
 	case v.kind == kindText || v.kind == kindTime && v.unit == 0:
-		return file.Missing(t, v.b)
+		return file.IsMissingValue(t, v.b)
 	case v.kind == kindTime:
 		return isInfinite(v.i, v.unit)
 	}

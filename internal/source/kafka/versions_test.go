@@ -28,7 +28,7 @@ func versions() map[string]*kversion.Versions {
 }
 
 func TestVersions(t *testing.T) {
-	testrun.Slow(t, "it repeats the conformance suite for older brokers")
+	testrun.SkipUnlessSlow(t, "it repeats the conformance suite for older brokers")
 	for name, v := range versions() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -73,7 +73,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 			return nil, err
 		}
 		if schema != nil {
-			if err := rows.Compatible(t.schema, schema); err != nil {
+			if err := rows.CheckCompatible(t.schema, schema); err != nil {
 				return nil, fmt.Errorf("topic %q: %w", name, err)
 			}
 		}
@@ -87,7 +87,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 		s: s, name: name, identity: fmt.Sprintf("mem-%d", s.made), schema: schema,
 		holders: make(map[string]tidemill.Cut), wake: make(chan struct{}),
 	}
-	t.fitter = rows.NewFitter(schema, s.cfg.Mem)
+	t.fitter = rows.NewSchemaConverter(schema, s.cfg.Mem)
 	for range max(1, partitions) {
 		t.parts = append(t.parts, &partition{keys: make(map[string]*keyLog)})
 	}
@@ -140,7 +140,7 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 		return source.NotFound(name, s.names())
 	}
 	delete(s.topics, name)
-	t.kill(fmt.Errorf("topic %q was deleted: %w", name, tidemill.ErrNotFound))
+	t.failWith(fmt.Errorf("topic %q was deleted: %w", name, tidemill.ErrNotFound))
 	return nil
 }
 
@@ -153,7 +153,7 @@ func (s *Stream) Close() error {
 	}
 	s.closed = true
 	for _, t := range s.topics {
-		t.kill(errClosed)
+		t.failWith(errClosed)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ type topic struct {
 	identity string
 
 	schema  *arrow.Schema
-	fitter  *rows.Fitter
+	fitter  *rows.SchemaConverter
 	parts   []*partition
 	former  []int // earlier partition counts of the topic, oldest first
 	holders map[string]tidemill.Cut
@@ -30,12 +30,12 @@ type topic struct {
 }
 
 type partition struct {
-	pieces      []stored
+	pieces      []storedPiece
 	first, next int64
 	keys        map[string]*keyLog
 }
 
-type stored struct {
+type storedPiece struct {
 	rows.Piece
 	size int64
 }
@@ -46,7 +46,7 @@ type keyLog struct {
 	ranges  []tidemill.Range
 }
 
-func (t *topic) kill(err error) {
+func (t *topic) failWith(err error) {
 	t.dead = err
 	for _, p := range t.parts {
 		for _, e := range p.pieces {
@@ -59,8 +59,8 @@ func (t *topic) kill(err error) {
 	t.wake = make(chan struct{})
 }
 
-// part returns partition p, or an error if the topic or the partition does not exist.
-func (t *topic) part(p int) (*partition, error) {
+// partitionAt returns partition p, or an error if the topic or the partition does not exist.
+func (t *topic) partitionAt(p int) (*partition, error) {
 	if t.dead != nil {
 		return nil, t.dead
 	}
@@ -96,7 +96,7 @@ func (t *topic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 		return fmt.Errorf("topic %q: %w", t.name, err)
 	}
 	if next != t.schema {
-		t.schema, t.fitter = next, rows.NewFitter(next, t.s.cfg.Mem)
+		t.schema, t.fitter = next, rows.NewSchemaConverter(next, t.s.cfg.Mem)
 	}
 	return nil
 }
@@ -141,7 +141,7 @@ func (t *topic) append(p int, rs arrow.RecordBatch, key, write string) (tidemill
 	}
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
-	part, err := t.part(p)
+	part, err := t.partitionAt(p)
 	if err != nil {
 		return tidemill.Range{}, err
 	}
@@ -156,7 +156,7 @@ func (t *topic) append(p int, rs arrow.RecordBatch, key, write string) (tidemill
 		if k.Number <= last {
 			return tidemill.Range{}, k.OutOfOrder(t.name, p, last)
 		}
-		if err := k.Follows(t.name, p, last); err != nil {
+		if err := k.CheckFollows(t.name, p, last); err != nil {
 			return tidemill.Range{}, err
 		}
 	}
@@ -173,14 +173,14 @@ func (t *topic) append(p int, rs arrow.RecordBatch, key, write string) (tidemill
 	}
 	size := int64(rows.Size(fit) + len(write))
 	if limit := t.s.cfg.MaxBytes; limit > 0 && t.s.bytes+size > limit/5*4 {
-		t.drop()
+		t.dropUnneededBatches()
 		if t.s.bytes+size > limit {
 			fit.Release()
 			return tidemill.Range{}, fmt.Errorf("append %d bytes to topic %q: the stream holds %d of %d bytes: %w", size, t.name, t.s.bytes, limit, tidemill.ErrFull)
 		}
 	}
 	r := tidemill.Range{First: part.next, Next: part.next + fit.NumRows()}
-	part.pieces = append(part.pieces, stored{rows.Piece{First: r.First, Rows: fit, Appended: t.s.cfg.Now(), Write: write}, size})
+	part.pieces = append(part.pieces, storedPiece{rows.Piece{First: r.First, Rows: fit, Appended: t.s.cfg.Now(), Write: write}, size})
 	part.next = r.Next
 	t.s.bytes += size
 	if key != "" {
@@ -196,9 +196,9 @@ func (t *topic) append(p int, rs arrow.RecordBatch, key, write string) (tidemill
 	return r, nil
 }
 
-// drop frees the stored batches of this topic that no retention holder, such as a job, still needs. If the topic has no
+// dropUnneededBatches frees the stored batches of this topic that no retention holder, such as a job, still needs. If the topic has no
 // holders, it frees nothing.
-func (t *topic) drop() {
+func (t *topic) dropUnneededBatches() {
 	if len(t.holders) == 0 {
 		return
 	}
@@ -224,7 +224,7 @@ func (t *topic) drop() {
 func (t *topic) LastKey(ctx context.Context, p int, prefix string) (string, error) {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
-	part, err := t.part(p)
+	part, err := t.partitionAt(p)
 	if err != nil {
 		return "", err
 	}
@@ -239,7 +239,7 @@ func (t *topic) LastKey(ctx context.Context, p int, prefix string) (string, erro
 func (t *topic) Reader(ctx context.Context, p int, offset int64) (source.Reader, error) {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
-	part, err := t.part(p)
+	part, err := t.partitionAt(p)
 	if err != nil {
 		return nil, err
 	}
@@ -253,7 +253,7 @@ func (t *topic) Reader(ctx context.Context, p int, offset int64) (source.Reader,
 func (t *topic) OffsetAt(ctx context.Context, p int, at time.Time) (int64, error) {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
-	part, err := t.part(p)
+	part, err := t.partitionAt(p)
 	if err != nil {
 		return 0, err
 	}
@@ -288,7 +288,7 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 			from = cut[i]
 		}
 		if from < p.first {
-			return source.Dropped(t.name, i, from, p.first)
+			return source.DroppedRowError(t.name, i, from, p.first)
 		}
 	}
 	t.holders[holder] = cut.Clone()
@@ -340,10 +340,10 @@ func (r *reader) try(limit int) (tidemill.Batch, <-chan struct{}, error) {
 	}
 	part := r.t.parts[r.p]
 	if pos := r.cur.Position(); pos < part.first && r.cur.Rest() == 0 {
-		return tidemill.Batch{}, nil, source.Dropped(r.t.name, r.p, pos, part.first)
+		return tidemill.Batch{}, nil, source.DroppedRowError(r.t.name, r.p, pos, part.first)
 	}
 	fetch := func(pos int64) (rows.Piece, bool) {
-		i, found := slices.BinarySearchFunc(part.pieces, pos, func(e stored, pos int64) int {
+		i, found := slices.BinarySearchFunc(part.pieces, pos, func(e storedPiece, pos int64) int {
 			switch {
 			case e.Next() <= pos:
 				return -1
@@ -368,8 +368,10 @@ func (r *reader) try(limit int) (tidemill.Batch, <-chan struct{}, error) {
 	return b, nil, nil
 }
 
-// AppendStamps implements source.Stamper.
-func (r *reader) AppendStamps(dst []source.Stamp) []source.Stamp { return r.cur.AppendStamps(dst) }
+// AppendStamps implements source.StampReader.
+func (r *reader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
+	return r.cur.AppendStamps(dst)
+}
 
 // Buffered implements source.Reader.
 func (r *reader) Buffered() (int, int64) {

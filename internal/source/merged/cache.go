@@ -44,8 +44,8 @@ func (c *Cache) full() bool {
 	return c.bytes >= c.capacity()
 }
 
-// Await blocks while the cache is full and the rows that Drop has released end before the given sum of offsets.
-func (c *Cache) Await(ctx context.Context, trained int64) error {
+// WaitForSpace blocks while the cache is full and the rows that Drop has released end before the given sum of offsets.
+func (c *Cache) WaitForSpace(ctx context.Context, trained int64) error {
 	for c.full() {
 		c.mu.Lock()
 		if c.trained >= trained || c.bytes < c.capacity() {
@@ -96,7 +96,7 @@ func (c *Cache) get(p int, rng tidemill.Range) []tidemill.Batch {
 	if p >= len(c.parts) {
 		return nil
 	}
-	return covering(c.parts[p], rng)
+	return batchesCovering(c.parts[p], rng)
 }
 
 // parcelBytes is the desired size of a batch from Cache.Read.
@@ -104,7 +104,7 @@ const parcelBytes = 1 << 20
 
 // Read yields the rows that share selects from a span, at offsets that count from 0. A batch is valid until the next
 // one is requested. Read ends early if the cache lacks a row of the span.
-func (c *Cache) Read(span order.Span, share order.Share, want rows.Columns) iter.Seq[tidemill.Batch] {
+func (c *Cache) Read(span order.Span, share order.LaneShare, want rows.Columns) iter.Seq[tidemill.Batch] {
 	return func(yield func(tidemill.Batch) bool) {
 		v := newView(span, share)
 		defer v.Close()
@@ -136,9 +136,9 @@ func (c *Cache) Read(span order.Span, share order.Share, want rows.Columns) iter
 	}
 }
 
-// covering returns the batches that hold the offsets rng, or nil if some offsets are missing. batches must be in offset
+// batchesCovering returns the batches that hold the offsets rng, or nil if some offsets are missing. batches must be in offset
 // order. The caller releases the result.
-func covering(batches []tidemill.Batch, rng tidemill.Range) []tidemill.Batch {
+func batchesCovering(batches []tidemill.Batch, rng tidemill.Range) []tidemill.Batch {
 	first, _ := slices.BinarySearchFunc(batches, rng.First, func(b tidemill.Batch, offset int64) int { return int(b.Range.Next - 1 - offset) })
 	next := first
 	for at := rng.First; at < rng.Next; next++ {

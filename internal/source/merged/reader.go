@@ -29,13 +29,13 @@ func NewReader(ctx context.Context, topic source.Topic, info source.Info, cfg Co
 	if err != nil {
 		return nil, err
 	}
-	return &Reader{seq: seq, cache: cfg.Cache, fetch: NewFetcher(borrowed{topic}, len(cfg.From)), queue: order.NewQueue(0, cfg.From)}, nil
+	return &Reader{seq: seq, cache: cfg.Cache, fetch: NewFetcher(nopCloseTopic{topic}, len(cfg.From)), queue: order.NewQueue(0, cfg.From)}, nil
 }
 
-// borrowed wraps a topic so that Close does nothing. The topic's owner closes it.
-type borrowed struct{ source.Topic }
+// nopCloseTopic wraps a topic so that Close does nothing. The topic's owner closes it.
+type nopCloseTopic struct{ source.Topic }
 
-func (borrowed) Close() error { return nil }
+func (nopCloseTopic) Close() error { return nil }
 
 // Close stops reading.
 func (r *Reader) Close() {
@@ -60,12 +60,12 @@ func (r *Reader) Next(ctx context.Context, most int64) (b tidemill.Batch, span o
 	}
 	r.queue.Add(next.Picks)
 	span = r.queue.Take(next.Rows)
-	v, err := r.fetch.Open(ctx, r.cache, span, order.Share{Rows: span.Rows, Every: span.Rows})
+	v, err := r.fetch.Open(ctx, r.cache, span, order.LaneShare{Rows: span.Rows, Every: span.Rows})
 	if err != nil {
 		return b, span, err
 	}
 	defer v.Close()
-	r.fetch.Forget(span.Rank)
+	r.fetch.DropBeforeRank(span.Rank)
 	r.cache.Drop(r.queue.Cut())
 	b, err = v.Next(span.Rank, span.Rows, nil)
 	return b, span, err

@@ -15,7 +15,7 @@ import (
 // Scan calls f with the rows between two cuts in the job's merged order, until f returns false or an error. f releases
 // the rows.
 func Scan(ctx context.Context, topic source.Topic, info source.Info, s *tidemill.Spec, from, to tidemill.Cut, f func(tidemill.Batch, order.Span) (bool, error)) error {
-	r, err := NewReader(ctx, topic, info, Following(s, info.Schema, from, to))
+	r, err := NewReader(ctx, topic, info, ReproducingConfig(s, info.Schema, from, to))
 	if err != nil {
 		return err
 	}

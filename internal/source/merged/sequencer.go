@@ -54,7 +54,7 @@ type Config struct {
 func ConfigOf(s *tidemill.Spec, schema *arrow.Schema, merge order.MergeConfig) Config {
 	cfg := Config{MergeConfig: merge, Hold: min(s.Train.Linger/2, 100*time.Millisecond)}
 	cfg.CheckStamps = s.Stream.Kafka != nil && edition.CheckedStamps.In(s.Rules) // any producer may set a record's timestamp
-	if s.Train.OrderBy != "" && feature.Extend(s, schema).HasField(s.Train.OrderBy) {
+	if s.Train.OrderBy != "" && feature.ExtendSchema(s, schema).HasField(s.Train.OrderBy) {
 		by := *s
 		by.Time.Column = s.Train.OrderBy
 		cfg.Clock = feature.NewClock(&by, schema)
@@ -62,9 +62,9 @@ func ConfigOf(s *tidemill.Spec, schema *arrow.Schema, merge order.MergeConfig) C
 	return cfg
 }
 
-// Following returns the Config for a Reader that reproduces a job's order between the cuts from and to. If to is nil,
+// ReproducingConfig returns the Config for a Reader that reproduces a job's order between the cuts from and to. If to is nil,
 // the Reader has no end.
-func Following(s *tidemill.Spec, schema *arrow.Schema, from, to tidemill.Cut) Config {
+func ReproducingConfig(s *tidemill.Spec, schema *arrow.Schema, from, to tidemill.Cut) Config {
 	backlog := s.Train.Backlog.Clone()
 	merge := order.MergeConfig{From: from, Stops: []tidemill.Cut{backlog}, Begin: s.Stream.Offsets, Backlog: s.Train.Backlog}
 	if to != nil {
@@ -84,18 +84,18 @@ type Sequencer struct {
 	cancel     context.CancelFunc
 	readers    sync.WaitGroup
 
-	arrivals chan arrival    // batches from the reading goroutines; buffered for one batch per partition
-	turns    []chan struct{} // one channel per partition; a send lets its goroutine read one more batch
-	waiting  []int           // partitions whose goroutine is waiting for permission to read
+	arrivals chan arrivedBatch // batches from the reading goroutines; buffered for one batch per partition
+	turns    []chan struct{}   // one channel per partition; a send lets its goroutine read one more batch
+	waiting  []int             // partitions whose goroutine is waiting for permission to read
 
-	held   []held
-	writes map[int64]*write // writes whose rows have not all arrived, keyed by source.Write.Time
-	oldest time.Time        // arrival time of the oldest row that is released but not yet returned; zero if there is none
-	last   time.Time        // time at which Next last returned rows
+	held   []heldOffsets
+	writes map[int64]*writeProgress // writes whose rows have not all arrived, keyed by source.Write.Time
+	oldest time.Time                // arrival time of the oldest row that is released but not yet returned; zero if there is none
+	last   time.Time                // time at which Next last returned rows
 }
 
-// arrival is one batch of a partition, or the error that ended its reader.
-type arrival struct {
+// arrivedBatch is one batch of a partition, or the error that ended its reader.
+type arrivedBatch struct {
 	tidemill.Batch
 	rows   []order.Row
 	writes []writeRows
@@ -105,13 +105,13 @@ type arrival struct {
 
 // writeRows describes consecutive rows of a batch that all belong to the same write, or all to no write.
 type writeRows struct {
-	source.Stamp
+	source.WriteStamp
 	rows int32
 	next int64 // offset after the last of these rows
 }
 
-// write counts the rows of a source.Write that have arrived.
-type write struct {
+// writeProgress counts the rows of a source.Write that have arrived.
+type writeProgress struct {
 	time    int64 // source.Write.Time, which identifies the write
 	missing int32
 	last    time.Time // time at which rows of this write last arrived
@@ -120,13 +120,13 @@ type write struct {
 	old bool
 }
 
-// held describes offsets of a partition that have arrived but are not yet released to the merge. Its field next is the
+// heldOffsets describes offsets of a partition that have arrived but are not yet released to the merge. Its field next is the
 // offset after the last of them.
-type held struct {
+type heldOffsets struct {
 	partition int
 	next      int64
 	since     time.Time
-	write     *write // write that the rows belong to; nil if there is none
+	write     *writeProgress // write that the rows belong to; nil if there is none
 }
 
 // NewSequencer starts reading the partitions at the offsets in cfg.From. info is the current state of the topic. The
@@ -143,7 +143,7 @@ func NewSequencer(ctx context.Context, topic source.Topic, info source.Info, cfg
 	ctx, cancel := context.WithCancel(ctx)
 	s := &Sequencer{
 		cfg: cfg, merge: order.NewMerge(cfg.MergeConfig, info.Next), initialEnd: info.Next, cancel: cancel,
-		arrivals: make(chan arrival, len(cfg.From)), writes: map[int64]*write{},
+		arrivals: make(chan arrivedBatch, len(cfg.From)), writes: map[int64]*writeProgress{},
 	}
 	slots := make(chan struct{}, maxConcurrentOpens)
 	for p := range cfg.From {
@@ -151,7 +151,7 @@ func NewSequencer(ctx context.Context, topic source.Topic, info source.Info, cfg
 		s.turns = append(s.turns, turn)
 		s.readers.Go(func() {
 			if err := s.read(ctx, topic, p, slots, turn); err != nil {
-				s.arrivals <- arrival{err: err}
+				s.arrivals <- arrivedBatch{err: err}
 			}
 		})
 	}
@@ -168,9 +168,9 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 	}
 	defer r.Close()
 	var (
-		a      arrival
+		a      arrivedBatch
 		times  []int64
-		stamps []source.Stamp
+		stamps []source.WriteStamp
 	)
 	for !s.cfg.Bounded || r.Position() < s.cfg.Stops[len(s.cfg.Stops)-1][p] {
 		if a.Batch, err = r.Next(ctx, readRows); err != nil {
@@ -181,10 +181,10 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 		if s.cfg.Clock != nil {
 			times = s.cfg.Clock.Times(times, a.Rows)
 		}
-		if from, ok := r.(source.Stamper); ok {
+		if from, ok := r.(source.StampReader); ok {
 			stamps = from.AppendStamps(stamps)
 		}
-		a.describe(times, stamps)
+		a.computeKeysAndWrites(times, stamps)
 		s.arrivals <- a
 		select {
 		case <-turn: // the Sequencer is done with this arrival's slices, so they can be reused
@@ -195,12 +195,12 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 	return nil
 }
 
-// describe computes the sort key of each row (a.rows), and groups the rows by the write that they belong to (a.writes).
+// computeKeysAndWrites computes the sort key of each row (a.rows), and groups the rows by the write that they belong to (a.writes).
 // The slices times and stamps have an entry for each row, or are empty.
-func (a *arrival) describe(times []int64, stamps []source.Stamp) {
+func (a *arrivedBatch) computeKeysAndWrites(times []int64, stamps []source.WriteStamp) {
 	a.rows, a.writes = a.rows[:0], a.writes[:0]
 	for i := range int(a.Rows.NumRows()) {
-		row, stamp := order.Row{Offset: a.Offset(i), Time: order.NoTime}, source.Stamp{Of: source.AppendTime}
+		row, stamp := order.Row{Offset: a.Offset(i), Time: order.NoTime}, source.WriteStamp{Of: source.AppendTime}
 		if len(stamps) > 0 {
 			stamp = stamps[i]
 		}
@@ -216,7 +216,7 @@ func (a *arrival) describe(times []int64, stamps []source.Stamp) {
 		a.rows = append(a.rows, row)
 		n := len(a.writes)
 		if n == 0 || a.writes[n-1].Time != stamp.Time && max(a.writes[n-1].Of, stamp.Of) > 0 {
-			a.writes, n = append(a.writes, writeRows{Stamp: stamp}), n+1
+			a.writes, n = append(a.writes, writeRows{WriteStamp: stamp}), n+1
 		}
 		a.writes[n-1].rows++
 		a.writes[n-1].next = row.Offset + 1
@@ -238,9 +238,9 @@ func (s *Sequencer) Close() {
 	}
 }
 
-// Ordered is a result of Sequencer.Next.
-type Ordered struct {
-	Picks order.Picks
+// SequencerResult is a result of Sequencer.Next.
+type SequencerResult struct {
+	Picks order.EncodedOrder
 	Rows  int64 // number of offsets in Picks
 	// Arrived is the time at which the Sequencer received the oldest of the rows.
 	Arrived time.Time
@@ -251,34 +251,34 @@ type Ordered struct {
 // Next waits until more offsets are ordered and returns them. The argument most is an approximate limit on their
 // number. If the deadline (until) is not zero, Next returns by that time, possibly without offsets. A bounded Sequencer
 // that has reached its end returns at once.
-func (s *Sequencer) Next(ctx context.Context, most int64, until time.Time) (Ordered, error) {
-	var out Ordered
+func (s *Sequencer) Next(ctx context.Context, most int64, until time.Time) (SequencerResult, error) {
+	var out SequencerResult
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
 		for len(s.arrivals) > 0 {
 			if err := s.add(<-s.arrivals); err != nil {
-				return Ordered{}, err
+				return SequencerResult{}, err
 			}
 		}
 		now := time.Now()
-		wake := s.release(now)
+		wake := s.releaseHeldOffsets(now)
 		var n int64
 		out.Picks, n = s.merge.Take(out.Picks, most-out.Rows)
 		out.Rows, out.CaughtUp = out.Rows+n, s.merge.CaughtUp()
 		s.giveTurns()
 		if out.Rows > 0 {
-			wake = earlier(wake, s.last.Add(pause))
+			wake = earlierDeadline(wake, s.last.Add(pause))
 		}
 		if out.Rows >= most || s.merge.Done() || out.Rows > 0 && (now.Sub(s.last) >= pause || s.cfg.Cache.full()) || !until.IsZero() && !now.Before(until) {
-			out.Arrived = earlier(s.oldest, now)
+			out.Arrived = earlierDeadline(s.oldest, now)
 			if out.Rows > 0 {
 				s.last, s.oldest = now, time.Time{}
 			}
 			return out, nil
 		}
 		var due <-chan time.Time
-		if wake = earlier(wake, until); !wake.IsZero() {
+		if wake = earlierDeadline(wake, until); !wake.IsZero() {
 			timer.Reset(wake.Sub(now))
 			due = timer.C
 		}
@@ -289,11 +289,11 @@ func (s *Sequencer) Next(ctx context.Context, most int64, until time.Time) (Orde
 		select {
 		case a := <-arrivals:
 			if err := s.add(a); err != nil {
-				return Ordered{}, err
+				return SequencerResult{}, err
 			}
 		case <-due:
 		case <-ctx.Done():
-			return Ordered{}, ctx.Err()
+			return SequencerResult{}, ctx.Err()
 		}
 	}
 }
@@ -301,8 +301,8 @@ func (s *Sequencer) Next(ctx context.Context, most int64, until time.Time) (Orde
 // Done reports whether a bounded Sequencer has returned all of its offsets.
 func (s *Sequencer) Done() bool { return s.merge.Done() }
 
-// earlier returns the earlier of two times, where the zero time stands for never.
-func earlier(a, b time.Time) time.Time {
+// earlierDeadline returns the earlier of two times, where the zero time stands for never.
+func earlierDeadline(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {
 		return b
 	}
@@ -310,17 +310,17 @@ func earlier(a, b time.Time) time.Time {
 }
 
 // add passes a batch to the merge, and holds its offsets back.
-func (s *Sequencer) add(a arrival) error {
+func (s *Sequencer) add(a arrivedBatch) error {
 	if a.err != nil {
 		return a.err
 	}
 	p, now := a.Partition, time.Now()
 	s.merge.Add(p, a.rows, a.Range.Next, a.end)
 	for _, part := range a.writes {
-		h := held{partition: p, next: part.next, since: now}
+		h := heldOffsets{partition: p, next: part.next, since: now}
 		if part.Of > 0 {
 			if h.write = s.writes[part.Time]; h.write == nil {
-				h.write = &write{time: part.Time, missing: part.Of}
+				h.write = &writeProgress{time: part.Time, missing: part.Of}
 				s.writes[part.Time] = h.write
 			}
 			h.write.missing, h.write.last = h.write.missing-part.rows, now
@@ -330,7 +330,7 @@ func (s *Sequencer) add(a arrival) error {
 		backlog := p < len(s.cfg.Backlog) && part.next <= s.cfg.Backlog[p]
 		if backlog || part.next <= s.initialEnd[p] && (s.cfg.Bounded || now.Sub(time.Unix(0, part.Time)) > writeTimeout) {
 			s.merge.Release(p, part.next)
-			s.oldest = earlier(s.oldest, now)
+			s.oldest = earlierDeadline(s.oldest, now)
 			if h.write != nil {
 				h.write.old = true
 			}
@@ -343,9 +343,9 @@ func (s *Sequencer) add(a arrival) error {
 	return nil
 }
 
-// release releases the offsets that have been held long enough. It returns the time at which the next held offsets are
+// releaseHeldOffsets releases the offsets that have been held long enough. It returns the time at which the next held offsets are
 // due, or zero if there are none.
-func (s *Sequencer) release(now time.Time) (next time.Time) {
+func (s *Sequencer) releaseHeldOffsets(now time.Time) (next time.Time) {
 	full := s.merge.Buffered() >= maxAheadRows // if the read-ahead buffer is full, the awaited rows might never be read, so pass all held rows to the merge
 	// The partitions' readers lag by different amounts, so all rows of a source.Write can arrive before those of an
 	// earlier Write have. The later Write then waits for the earlier one.
@@ -357,7 +357,7 @@ func (s *Sequencer) release(now time.Time) (next time.Time) {
 			firstIncomplete = id
 		}
 	}
-	s.held = slices.DeleteFunc(s.held, func(h held) bool {
+	s.held = slices.DeleteFunc(s.held, func(h heldOffsets) bool {
 		due := h.since.Add(s.cfg.Hold)
 		if h.write != nil && h.write.time >= firstIncomplete {
 			due = h.write.last.Add(writeTimeout)
@@ -365,11 +365,11 @@ func (s *Sequencer) release(now time.Time) (next time.Time) {
 			due = h.write.last.Add(min(s.cfg.Hold, readerSkew))
 		}
 		if !full && due.After(now) {
-			next = earlier(next, due)
+			next = earlierDeadline(next, due)
 			return false
 		}
 		s.merge.Release(h.partition, h.next)
-		s.oldest = earlier(s.oldest, h.since)
+		s.oldest = earlierDeadline(s.oldest, h.since)
 		return true
 	})
 	return next
@@ -378,9 +378,9 @@ func (s *Sequencer) release(now time.Time) (next time.Time) {
 // giveTurns lets waiting partitions read their next batch. If the read-ahead buffer is full, only partitions that the
 // merge is about to need may read.
 func (s *Sequencer) giveTurns() {
-	hasCapacity := s.merge.Buffered() < aheadRows && !s.cfg.Cache.full() || len(s.held) > 0 && !s.merge.Owes() && s.merge.Buffered() < maxAheadRows
+	hasCapacity := s.merge.Buffered() < aheadRows && !s.cfg.Cache.full() || len(s.held) > 0 && !s.merge.HasUnmergedOffsets() && s.merge.Buffered() < maxAheadRows
 	s.waiting = slices.DeleteFunc(s.waiting, func(p int) bool {
-		if !hasCapacity && !s.merge.Low(p) {
+		if !hasCapacity && !s.merge.IsBufferLow(p) {
 			return false
 		}
 		s.turns[p] <- struct{}{}

@@ -46,7 +46,7 @@ func (t *topic) append(ctx context.Context, p int, rs arrow.RecordBatch, key, wr
 	if err != nil {
 		return tidemill.Range{}, err
 	}
-	a := &attempt{p: part, token: noPrefix, mark: t.s.cfg.Rand(), write: write}
+	a := &pendingAppend{p: part, token: noPrefix, mark: t.s.cfg.Rand(), write: write}
 	if a.key, err = source.AppendKey(key); err != nil {
 		return tidemill.Range{}, err
 	}
@@ -64,7 +64,7 @@ func (t *topic) append(ctx context.Context, p int, rs arrow.RecordBatch, key, wr
 	case <-ctx.Done():
 		return tidemill.Range{}, wrap(ctx.Err(), "append to %v", part)
 	}
-	r, err := a.run(ctx)
+	r, err := a.publishWithRetry(ctx)
 	if err != nil {
 		// After a failure, the cached tail and keys may be stale.
 		part.tail, part.keys = nil, nil
@@ -76,8 +76,8 @@ func (t *topic) append(ctx context.Context, p int, rs arrow.RecordBatch, key, wr
 // needed to grow from the smallest reservation to a whole store.
 const maxSpaceRetries = 64
 
-// attempt holds the state of one Append call across its retries.
-type attempt struct {
+// pendingAppend holds the state of one Append call across its retries.
+type pendingAppend struct {
 	p     *partition
 	token string
 	key   source.Key
@@ -95,27 +95,27 @@ type attempt struct {
 // waitForSpace sleeps briefly if space may soon become free, either because a job is still training on the topic or
 // because deletable rows exist. It reports whether the append should be retried. The total wait is limited by
 // Config.FullWait.
-func (a *attempt) waitForSpace(ctx context.Context) bool {
+func (a *pendingAppend) waitForSpace(ctx context.Context) bool {
 	if a.waitingSince.IsZero() {
 		a.waitingSince = time.Now()
 	}
 	if time.Since(a.waitingSince) >= a.p.t.s.cfg.FullWait {
 		return false
 	}
-	r, err := a.p.t.s.readers(ctx, a.p.t.name, a.p.t.identity)
+	r, err := a.p.t.s.readRetentionHolders(ctx, a.p.t.name, a.p.t.identity)
 	return err == nil && (len(r.holders) > 0 || a.p.t.s.diagnoseFull(ctx).canFree) && retry.Sleep(ctx, 200*time.Millisecond)
 }
 
-func (a *attempt) encode(ctx context.Context, rs arrow.RecordBatch) error {
+func (a *pendingAppend) encode(ctx context.Context, rs arrow.RecordBatch) error {
 	t := a.p.t
-	fitter, print := t.fit()
+	fitter, print := t.currentFitter()
 	fit, err := fitter.Fit(rs)
 	if errors.Is(err, tidemill.ErrInvalid) {
 		// Another process may have added the columns.
 		if rerr := t.refresh(ctx); rerr != nil {
 			return rerr
 		}
-		fitter, print = t.fit()
+		fitter, print = t.currentFitter()
 		fit, err = fitter.Fit(rs)
 	}
 	if err != nil {
@@ -131,9 +131,9 @@ func (a *attempt) encode(ctx context.Context, rs arrow.RecordBatch) error {
 	return nil
 }
 
-// run publishes the message and retries until the outcome is final. The caller holds the partition's append lock,
+// publishWithRetry publishes the message and retries until the outcome is final. The caller holds the partition's append lock,
 // p.turn.
-func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
+func (a *pendingAppend) publishWithRetry(ctx context.Context) (tidemill.Range, error) {
 	p := a.p
 	wait := retry.Backoff{First: time.Millisecond, Most: time.Second}
 	for {
@@ -156,31 +156,31 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 				return tidemill.Range{}, err
 			}
 			if a.key.Number <= k.number {
-				return p.rangeOf(ctx, k, a.key)
+				return p.offsetsForKey(ctx, k, a.key)
 			}
-			if err := a.key.Follows(p.t.name, p.p, k.number); err != nil {
+			if err := a.key.CheckFollows(p.t.name, p.p, k.number); err != nil {
 				return tidemill.Range{}, err
 			}
 		}
 		if a.data == nil {
 			return tidemill.Range{First: p.tail.next, Next: p.tail.next}, nil
 		}
-		if p.t.s.link() != link {
+		if p.t.s.connectionNumber() != link {
 			continue
 		}
 		seq, err := a.publish(ctx)
 		if err == nil {
 			r := tidemill.Range{First: p.tail.next, Next: p.tail.next + a.rows}
-			p.tail = &tail{seq: seq, next: r.Next}
-			p.reached(seq, r.Next)
+			p.tail = &logTail{seq: seq, next: r.Next}
+			p.recordLogEnd(seq, r.Next)
 			k := lastKey{number: a.key.Number, rows: r, seq: seq}
 			if a.key.Number >= 0 {
-				p.remember(a.key.Prefix, k)
+				p.cacheLastKey(a.key.Prefix, k)
 			}
 			if isRequest(a.key.Prefix) {
 				p.indexOwn(link, a.key.Prefix, k)
 			}
-			p.saveEndLater(link, end{seq, r.Next}, a.key.Prefix, k)
+			p.saveEndLater(link, logEnd{seq, r.Next}, a.key.Prefix, k)
 			return r, nil
 		}
 		exp := p.tail.seq
@@ -209,7 +209,7 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 				continue
 			}
 			if a.spaceRetries++; !freed || a.spaceRetries > maxSpaceRetries {
-				return tidemill.Range{}, p.full(ctx, len(a.data)+len(a.write), err)
+				return tidemill.Range{}, p.noSpaceError(ctx, len(a.data)+len(a.write), err)
 			}
 		case isTransient(err):
 			if !slices.Contains(a.unacknowledged, exp) {
@@ -217,7 +217,7 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 			}
 			if errors.Is(err, nats.ErrNoResponders) || errors.Is(err, jetstream.ErrNoStreamResponse) {
 				// No stream listens on this subject. Either the topic was deleted or the server is starting.
-				if _, _, err := p.t.record(ctx); errors.Is(err, tidemill.ErrNotFound) {
+				if _, _, err := p.t.readRecord(ctx); errors.Is(err, tidemill.ErrNotFound) {
 					return tidemill.Range{}, err
 				}
 			}
@@ -230,10 +230,10 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 	}
 }
 
-// headers returns the headers of a message that is stored only right after sequence seq. write is an encoded source.Write or "".
+// publishHeaders returns the headers of a message that is stored only right after sequence seq. write is an encoded source.Write or "".
 // Both values are padded so that the headers, which lie before the data in a reader's memory, take a multiple of 8 bytes.
 // Column values can then be read in place.
-func headers(seq uint64, write string) nats.Header {
+func publishHeaders(seq uint64, write string) nats.Header {
 	h := nats.Header{jetstream.ExpectedLastSeqHeader: {fmt.Sprintf("%013d", seq)}}
 	if write != "" {
 		line := len(source.WriteHeader) + len(": ") + len(write) + len("\r\n")
@@ -242,14 +242,14 @@ func headers(seq uint64, write string) nats.Header {
 	return h
 }
 
-func (a *attempt) publish(ctx context.Context) (uint64, error) {
+func (a *pendingAppend) publish(ctx context.Context) (uint64, error) {
 	p := a.p
-	frame.Seal(a.data, p.tail.next)
+	frame.SetOffsetAndChecksum(a.data, p.tail.next)
 	actx, cancel := context.WithTimeout(ctx, p.t.s.cfg.AttemptTimeout)
 	defer cancel()
 	ack, err := p.t.s.js.PublishMsg(actx, &nats.Msg{
 		Subject: subject(p.t.name, p.t.identity, p.p, a.token),
-		Header:  headers(p.tail.seq, a.write),
+		Header:  publishHeaders(p.tail.seq, a.write),
 		Data:    a.data,
 	}, jetstream.WithRetryAttempts(0))
 	if err != nil {
@@ -260,12 +260,12 @@ func (a *attempt) publish(ctx context.Context) (uint64, error) {
 
 // findStored checks whether an unacknowledged try of this append was stored. Its message can only be directly after the
 // sequence that the try expected to be last.
-func (a *attempt) findStored(ctx context.Context) (tidemill.Range, bool, error) {
+func (a *pendingAppend) findStored(ctx context.Context) (tidemill.Range, bool, error) {
 	for _, exp := range a.unacknowledged {
 		if a.p.tail.seq <= exp {
 			continue // the log has not grown since that try; the retry has the same condition, so only one of the two can succeed
 		}
-		m, err := a.p.at(ctx, exp+1)
+		m, err := a.p.messageFrom(ctx, exp+1)
 		if errors.Is(err, errNone) || errors.Is(err, tidemill.ErrCorrupt) {
 			continue // the message at that sequence is not from this append
 		}

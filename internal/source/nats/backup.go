@@ -29,7 +29,7 @@ type backupHold struct {
 // expires after the given duration, unless HoldAll is called again with the same id. A drop that has already begun may
 // still complete.
 func (s *Stream) HoldAll(ctx context.Context, id string, lasts time.Duration, copied []string) error {
-	kv, err := s.bucket(ctx)
+	kv, err := s.ensureBucket(ctx)
 	if err != nil {
 		return err
 	}
@@ -37,28 +37,28 @@ func (s *Stream) HoldAll(ctx context.Context, id string, lasts time.Duration, co
 	if err != nil {
 		return fmt.Errorf("encode the hold of a backup: %w", err)
 	}
-	return wrap(s.try(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, backupPrefix+id, b); return err }), "hold rows for a backup")
+	return wrap(s.retryBriefly(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, backupPrefix+id, b); return err }), "hold rows for a backup")
 }
 
 // ReleaseAll lets the partitions drop rows again after a call to HoldAll with the same id.
 func (s *Stream) ReleaseAll(ctx context.Context, id string) error {
-	kv, err := s.bucket(ctx)
+	kv, err := s.ensureBucket(ctx)
 	if err != nil {
 		return err
 	}
-	return wrap(s.try(ctx, func(ctx context.Context) error { return kv.Delete(ctx, backupPrefix+id) }), "release the rows of a backup")
+	return wrap(s.retryBriefly(ctx, func(ctx context.Context) error { return kv.Delete(ctx, backupPrefix+id) }), "release the rows of a backup")
 }
 
 // heldByBackup reports whether a running backup has yet to copy the partition.
 func (p *partition) heldByBackup(ctx context.Context) (bool, error) {
 	s := p.t.s
-	holds, err := s.entries(ctx, backupPrefix+"*")
+	holds, err := s.bucketEntries(ctx, backupPrefix+"*")
 	if err != nil {
 		return false, err
 	}
 	for key := range holds {
 		var m *jetstream.RawStreamMsg
-		err := s.try(ctx, func(ctx context.Context) (err error) {
+		err := s.retryBriefly(ctx, func(ctx context.Context) (err error) {
 			m, err = s.fromLeader(ctx, bucketStream, msgRequest{LastFor: bucketSubjects + key})
 			return err
 		})
@@ -76,27 +76,27 @@ func (p *partition) heldByBackup(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// Entries is a copy of the keys and values in TopicsBucket, the key-value bucket with the topics' metadata.
-type Entries map[string][]byte
+// TopicEntries is a copy of the keys and values in TopicsBucket, the key-value bucket with the topics' metadata.
+type TopicEntries map[string][]byte
 
 // Identity returns the identity of a topic, or "" if there is no such topic.
-func (e Entries) Identity(topic string) string {
-	var r record
+func (e TopicEntries) Identity(topic string) string {
+	var r topicRecord
 	if json.Unmarshal(e[topicKey(topic)], &r) != nil {
 		return ""
 	}
 	return r.Identity
 }
 
-// Owns reports whether a stream is a partition of one of the topics.
-func (e Entries) Owns(stream *jetstream.StreamConfig) bool {
+// IsTopicStream reports whether a stream is a partition of one of the topics.
+func (e TopicEntries) IsTopicStream(stream *jetstream.StreamConfig) bool {
 	identity := e.Identity(stream.Metadata[metaTopic])
 	return identity != "" && identity == stream.Metadata[metaIdentity]
 }
 
-// Held returns the offsets from which a retention holder needs a topic's rows, or nil if it is not a holder of the
+// HolderOffsets returns the offsets from which a retention holder needs a topic's rows, or nil if it is not a holder of the
 // topic.
-func (e Entries) Held(topic, holder string) tidemill.Cut {
+func (e TopicEntries) HolderOffsets(topic, holder string) tidemill.Cut {
 	var cut tidemill.Cut
 	if json.Unmarshal(e[holderKey(topic, e.Identity(topic), holder)], &cut) != nil {
 		return nil
@@ -107,7 +107,7 @@ func (e Entries) Held(topic, holder string) tidemill.Cut {
 // WithHoldsOf returns e with the retention holders' positions taken from an earlier copy. A restored job goes back to
 // an earlier position, and retention must not drop its rows before it has started. The result omits backup holds, and
 // newer holders for which known returns false.
-func (e Entries) WithHoldsOf(earlier Entries, known func(holder string) bool) Entries {
+func (e TopicEntries) WithHoldsOf(earlier TopicEntries, known func(holder string) bool) TopicEntries {
 	out := maps.Clone(e)
 	maps.DeleteFunc(out, func(key string, _ []byte) bool {
 		return strings.HasPrefix(key, backupPrefix) || strings.HasPrefix(key, donePrefix) ||

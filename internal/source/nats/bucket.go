@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/broker/bucket"
 )
 
-// bucket returns the key-value bucket, creating it if necessary.
-func (s *Stream) bucket(ctx context.Context) (jetstream.KeyValue, error) {
+// ensureBucket returns the key-value bucket, creating it if necessary.
+func (s *Stream) ensureBucket(ctx context.Context) (jetstream.KeyValue, error) {
 	s.mu.Lock()
 	kv := s.kv
 	s.mu.Unlock()
@@ -23,7 +23,7 @@ func (s *Stream) bucket(ctx context.Context) (jetstream.KeyValue, error) {
 	pctx, cancel := s.withRetryTimeout(ctx)
 	defer cancel()
 	var st jetstream.Stream
-	err := s.persist(pctx, func(ctx context.Context) (err error) {
+	err := s.retryUntilDone(pctx, func(ctx context.Context) (err error) {
 		if kv, err = s.js.KeyValue(ctx, TopicsBucket); errors.Is(err, jetstream.ErrBucketNotFound) {
 			kv, err = s.makeBucket(ctx)
 		}
@@ -37,7 +37,7 @@ func (s *Stream) bucket(ctx context.Context) (jetstream.KeyValue, error) {
 		return err
 	})
 	if err == nil {
-		err = bucket.Raise(ctx, s.js, st, s.cfg.Replicas)
+		err = bucket.RaiseReplicas(ctx, s.js, st, s.cfg.Replicas)
 	}
 	if err != nil {
 		return nil, wrap(err, "open the bucket of topics")
@@ -53,7 +53,7 @@ func (s *Stream) bucket(ctx context.Context) (jetstream.KeyValue, error) {
 
 // makeBucket creates the bucket with the same number of replicas as the topics will have.
 func (s *Stream) makeBucket(ctx context.Context) (kv jetstream.KeyValue, err error) {
-	err = bucket.Make(ctx, s.nc, s.cfg.Replicas, false, s.cfg.Logger, func(replicas int, maxBytes int64) (err error) {
+	err = bucket.CreateWithFallback(ctx, s.nc, s.cfg.Replicas, false, s.cfg.Logger, func(replicas int, maxBytes int64) (err error) {
 		kv, err = s.js.CreateKeyValue(ctx, jetstream.KeyValueConfig{
 			Bucket:      TopicsBucket,
 			Description: "Tidemill's topics and what their readers still need",
@@ -72,7 +72,7 @@ func (s *Stream) makeBucket(ctx context.Context) (kv jetstream.KeyValue, err err
 
 // Replicas returns the number of servers that store each topic.
 func (s *Stream) Replicas(ctx context.Context) (int, error) {
-	if _, err := s.bucket(ctx); err != nil {
+	if _, err := s.ensureBucket(ctx); err != nil {
 		return 0, err
 	}
 	s.mu.Lock()
@@ -86,15 +86,15 @@ func (s *Stream) createStream(ctx context.Context, cfg jetstream.StreamConfig) e
 	for {
 		var err error
 		pctx, cancel := s.withRetryTimeout(ctx)
-		err = s.persist(pctx, func(ctx context.Context) error {
+		err = s.retryUntilDone(pctx, func(ctx context.Context) error {
 			_, err := s.js.CreateStream(ctx, cfg)
 			return err
 		})
 		cancel()
 		switch {
-		case isFull(err) && !bucket.Away(err) && s.cfg.MaxPartitionBytes == 0 && cfg.MaxBytes > minReserve:
+		case isFull(err) && !bucket.IsServerOffline(err) && s.cfg.MaxPartitionBytes == 0 && cfg.MaxBytes > minReserve:
 			cfg.MaxBytes = max(minReserve, cfg.MaxBytes/4)
-		case isFull(err) && !bucket.Away(err) && s.reclaim(ctx): // other partitions gave up reserved space; try again
+		case isFull(err) && !bucket.IsServerOffline(err) && s.reclaim(ctx): // other partitions gave up reserved space; try again
 		case apiCode(err) == codeNoLeader:
 			return fmt.Errorf("%w: no server accepts a new stream: the servers are out of space, or too few are running; start them, or free space on their disks: %w", tidemill.ErrFull, err)
 		default:

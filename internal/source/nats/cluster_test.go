@@ -26,7 +26,7 @@ import (
 // TestCluster replicates a partition on three servers with an account, and kills one server while rows are appended and
 // read. Each row must be stored once, in order.
 func TestCluster(t *testing.T) {
-	testrun.Slow(t, "three NATS servers elect their leaders")
+	testrun.SkipUnlessSlow(t, "three NATS servers elect their leaders")
 	c := brokertest.Start(t, 3, `accounts {TRAIN {jetstream: enabled, users: [{user: t, password: secret}]}, SYS {users: [{user: admin, password: admin}]}}
 system_account: SYS`)
 	ctx := within(t, 90*time.Second)

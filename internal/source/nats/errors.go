@@ -78,7 +78,7 @@ func isTransient(err error) bool {
 		}
 	}
 	var op *net.OpError
-	return errors.As(err, &op) || apiCode(err) == codeNoLeader || bucket.Away(err)
+	return errors.As(err, &op) || apiCode(err) == codeNoLeader || bucket.IsServerOffline(err)
 }
 
 // isTooLarge reports whether a message exceeded the size limit of the server or of the partition's stream.

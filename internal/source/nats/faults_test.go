@@ -415,11 +415,11 @@ func TestTornMessages(t *testing.T) {
 		t.Fatal(err)
 	}
 	torn := frame.New(frame.Frame{Rows: 3, Body: make([]byte, 64)})
-	frame.Seal(torn, 2)
+	frame.SetOffsetAndChecksum(torn, 2)
 	torn[50]++
 	publish(t, nc, torn)
 	whole := frame.New(frame.Frame{Rows: 2, Body: make([]byte, 64)}) // a frame with a valid checksum whose body is not Arrow data
-	frame.Seal(whole, 5)
+	frame.SetOffsetAndChecksum(whole, 5)
 	publish(t, nc, whole)
 	if info, err := top.Info(ctx); err != nil || info.Next[0] != 7 {
 		t.Errorf("the log ends at %v: %v", info.Next, err)

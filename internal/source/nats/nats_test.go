@@ -19,8 +19,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
-	if served, code := brokertest.Main(); served {
+	testrun.ReduceTestCost()
+	if served, code := brokertest.RunIfServerProcess(); served {
 		os.Exit(code)
 	}
 	goleak.VerifyTestMain(m,

@@ -28,7 +28,7 @@ type partition struct {
 	highestNext atomic.Int64  // highest end offset of the log that this process has seen
 
 	// The following fields are guarded by the append lock, the channel turn.
-	tail    *tail
+	tail    *logTail
 	link    uint64             // number of the connection on which the cached tail was read
 	keys    map[string]lastKey // last key of each prefix, valid as of the cached tail
 	growErr error              // error from the last failed attempt to grow the partition
@@ -37,7 +37,7 @@ type partition struct {
 	cacheLink uint64        // guarded by mu; number of the connection on which the fields below were read
 	firstSeq  uint64        // guarded by mu; first stored sequence when last read; 0 if never read
 	cached    cachedBounds  // guarded by mu; the partition's bounds when they were last read
-	known     end           // guarded by mu; newest end of the log that this process has seen
+	known     logEnd        // guarded by mu; newest end of the log that this process has seen
 	pending   pendingWrites // guarded by mu; the end and the keys that have yet to be written to the bucket
 
 	requests map[string]*requestSlot // guarded by mu; indexes of request keys, by subject token
@@ -45,39 +45,39 @@ type partition struct {
 
 // cachedBounds holds a partition's bounds together with the stream state for which they are valid.
 type cachedBounds struct {
-	extent
+	streamFingerprint
 	bounds
 }
 
-// extent identifies a state of a stream without reading any of its messages.
-type extent struct {
+// streamFingerprint identifies a state of a stream without reading any of its messages.
+type streamFingerprint struct {
 	first, last, count uint64
 	written            time.Time // time at which the last message was stored
 }
 
-// tail is the end of the log: the last sequence and the offset that the next row gets.
-type tail struct {
+// logTail is the end of the log: the last sequence and the offset that the next row gets.
+type logTail struct {
 	seq  uint64
 	next int64
 }
 
 func newPartition(t *topic, p int, st jetstream.Stream) *partition {
-	part := &partition{t: t, p: p, st: st, turn: make(chan struct{}, 1), cacheLink: t.s.link()}
+	part := &partition{t: t, p: p, st: st, turn: make(chan struct{}, 1), cacheLink: t.s.connectionNumber()}
 	part.turn <- struct{}{}
 	return part
 }
 
-// link returns the number of the current connection to the server. After a reconnect, the server may have a stream that
+// connectionNumber returns the number of the current connection to the server. After a reconnect, the server may have a stream that
 // was restored from a backup. State cached from an earlier connection must therefore not be trusted, and must never be
 // written to the server.
-func (s *Stream) link() uint64 { return s.nc.Stats().Reconnects }
+func (s *Stream) connectionNumber() uint64 { return s.nc.Stats().Reconnects }
 
 // dropStaleCache discards state cached from an earlier connection, and returns the number of the current connection.
 func (p *partition) dropStaleCache() (link uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if link = p.t.s.link(); link != p.cacheLink {
-		p.cacheLink, p.firstSeq, p.cached, p.known = link, 0, cachedBounds{}, end{}
+	if link = p.t.s.connectionNumber(); link != p.cacheLink {
+		p.cacheLink, p.firstSeq, p.cached, p.known = link, 0, cachedBounds{}, logEnd{}
 		p.pending = pendingWrites{writing: p.pending.writing}
 		p.requests = nil
 		p.highestNext.Store(0)
@@ -110,21 +110,21 @@ type message struct {
 func (p *partition) parse(m *jetstream.RawStreamMsg) (message, error) {
 	f, err := frame.Parse(m.Data)
 	if err != nil {
-		torn := message{seq: m.Sequence, time: Appended(m.Header, m.Time)}
-		if first, next, ok := frame.Torn(m.Data); ok {
+		torn := message{seq: m.Sequence, time: FirstAppendTime(m.Header, m.Time)}
+		if first, next, ok := frame.CorruptFrameRange(m.Data); ok {
 			torn.First, torn.Rows = first, next-first
 		}
 		return torn, fmt.Errorf("%v sequence %d: %w", p, m.Sequence, err)
 	}
-	return message{Frame: f, seq: m.Sequence, time: Appended(m.Header, m.Time), write: m.Header.Get(source.WriteHeader)}, nil
+	return message{Frame: f, seq: m.Sequence, time: FirstAppendTime(m.Header, m.Time), write: m.Header.Get(source.WriteHeader)}, nil
 }
 
 // AppendedHeader is set on messages restored from a backup. It holds the original append time, in Unix nanoseconds.
 const AppendedHeader = "Tidemill-Appended"
 
-// Appended returns the time at which a message's rows were first appended. Without an AppendedHeader it returns its
+// FirstAppendTime returns the time at which a message's rows were first appended. Without an AppendedHeader it returns its
 // argument at, the time at which the server stored the message.
-func Appended(h nats.Header, at time.Time) time.Time {
+func FirstAppendTime(h nats.Header, at time.Time) time.Time {
 	if v, ok := h[AppendedHeader]; ok && len(v) > 0 {
 		if ns, err := strconv.ParseInt(v[0], 10, 64); err == nil {
 			return time.Unix(0, ns).UTC()
@@ -136,28 +136,28 @@ func Appended(h nats.Header, at time.Time) time.Time {
 // errNone is returned if the requested message does not exist.
 var errNone = errors.New("no such message")
 
-// at reads the first stored message whose sequence number is seq or higher.
-func (p *partition) at(ctx context.Context, seq uint64) (message, error) {
+// messageFrom reads the first stored message whose sequence number is seq or higher.
+func (p *partition) messageFrom(ctx context.Context, seq uint64) (message, error) {
 	return p.get(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
-		return p.fetchMessage(ctx, msgRequest{Seq: seq, NextFor: p.subjects()})
+		return p.fetchMessage(ctx, msgRequest{Seq: seq, NextFor: p.subjectWildcard()})
 	})
 }
 
-// under reads the first stored message whose subject ends in token and whose sequence number is seq or higher.
-func (p *partition) under(ctx context.Context, seq uint64, token string) (message, error) {
+// messageWithToken reads the first stored message whose subject ends in token and whose sequence number is seq or higher.
+func (p *partition) messageWithToken(ctx context.Context, seq uint64, token string) (message, error) {
 	return p.get(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
 		return p.fetchMessage(ctx, msgRequest{Seq: seq, NextFor: subject(p.t.name, p.t.identity, p.p, token)})
 	})
 }
 
-// last returns the last message with the given subject token. The token "*" matches all messages.
-func (p *partition) last(ctx context.Context, token string) (message, error) {
+// lastMessage returns the last message with the given subject token. The token "*" matches all messages.
+func (p *partition) lastMessage(ctx context.Context, token string) (message, error) {
 	return p.get(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
 		return p.fetchMessage(ctx, msgRequest{LastFor: subject(p.t.name, p.t.identity, p.p, token)})
 	})
 }
 
-func (p *partition) subjects() string { return subject(p.t.name, p.t.identity, p.p, "*") }
+func (p *partition) subjectWildcard() string { return subject(p.t.name, p.t.identity, p.p, "*") }
 
 // fetchMessage reads one message from the stream's leader, because a lagging replica would return a stale tail. A
 // stream with a single replica is read with a direct get, which avoids encoding up to a megabyte as text.
@@ -174,12 +174,12 @@ func (p *partition) fetchMessage(ctx context.Context, m msgRequest) (*jetstream.
 
 // get calls fetch and parses the message. Reads are safe to repeat, so it retries transient errors until ctx ends.
 func (p *partition) get(ctx context.Context, fetch func(context.Context) (*jetstream.RawStreamMsg, error)) (message, error) {
-	done, err := p.t.s.loads.begin(ctx)
+	done, err := p.t.s.loads.acquire(ctx)
 	if err != nil {
 		return message{}, wrap(err, "read %v", p)
 	}
 	var m *jetstream.RawStreamMsg
-	err = p.t.s.persist(ctx, func(ctx context.Context) (err error) {
+	err = p.t.s.retryUntilDone(ctx, func(ctx context.Context) (err error) {
 		m, err = fetch(ctx)
 		return err
 	})
@@ -188,19 +188,19 @@ func (p *partition) get(ctx context.Context, fetch func(context.Context) (*jetst
 	case errors.Is(err, jetstream.ErrMsgNotFound):
 		return message{}, errNone
 	case errors.Is(err, jetstream.ErrStreamNotFound):
-		return message{}, p.t.gone()
+		return message{}, p.t.deletedError()
 	case err != nil:
 		return message{}, wrap(err, "read %v", p)
 	}
 	return p.parse(m)
 }
 
-// persist calls f and retries it after transient failures until ctx ends. Each call is limited to AttemptTimeout.
-func (s *Stream) persist(ctx context.Context, f func(context.Context) error) error {
+// retryUntilDone calls f and retries it after transient failures until ctx ends. Each call is limited to AttemptTimeout.
+func (s *Stream) retryUntilDone(ctx context.Context, f func(context.Context) error) error {
 	wait := retry.Backoff{First: 10 * time.Millisecond, Most: time.Second}
 	for {
 		actx, cancel := context.WithTimeout(ctx, s.cfg.AttemptTimeout)
-		reconnects := s.link()
+		reconnects := s.connectionNumber()
 		err := f(actx)
 		cancel()
 		if err == nil || !isTransient(err) && !s.shuttingDown(ctx, err, reconnects) {
@@ -228,30 +228,30 @@ func (s *Stream) shuttingDown(ctx context.Context, refusal error, reconnects uin
 	if err != nil {
 		return isTransient(err)
 	}
-	return s.link() != reconnects || info.Limits.MaxStore == 0 && info.Limits.MaxMemory == 0
+	return s.connectionNumber() != reconnects || info.Limits.MaxStore == 0 && info.Limits.MaxMemory == 0
 }
 
-// try calls f and retries it after transient failures, but gives up after a few attempts even if ctx has no deadline. A
+// retryBriefly calls f and retries it after transient failures, but gives up after a few attempts even if ctx has no deadline. A
 // retry may repeat a write that succeeded, so f must be idempotent or report the repetition as an error.
-func (s *Stream) try(ctx context.Context, f func(context.Context) error) error {
+func (s *Stream) retryBriefly(ctx context.Context, f func(context.Context) error) error {
 	ctx, cancel := s.withRetryTimeout(ctx)
 	defer cancel()
-	return s.persist(ctx, f)
+	return s.retryUntilDone(ctx, f)
 }
 
-// log opens the JetStream stream with the given name. It retries, because a cluster does not reply while it elects a
+// openJetStream opens the JetStream stream with the given name. It retries, because a cluster does not reply while it elects a
 // leader.
-func (s *Stream) log(ctx context.Context, name string) (st jetstream.Stream, err error) {
-	err = s.try(ctx, func(ctx context.Context) error {
+func (s *Stream) openJetStream(ctx context.Context, name string) (st jetstream.Stream, err error) {
+	err = s.retryBriefly(ctx, func(ctx context.Context) error {
 		st, err = s.js.Stream(ctx, name)
 		return err
 	})
 	return st, err
 }
 
-// drop deletes the JetStream stream with the given name, if it exists.
-func (s *Stream) drop(ctx context.Context, name string) error {
-	return s.try(ctx, func(ctx context.Context) error {
+// deleteJetStream deletes the JetStream stream with the given name, if it exists.
+func (s *Stream) deleteJetStream(ctx context.Context, name string) error {
+	return s.retryBriefly(ctx, func(ctx context.Context) error {
 		if err := s.js.DeleteStream(ctx, name); !errors.Is(err, jetstream.ErrStreamNotFound) {
 			return err
 		}
@@ -261,7 +261,7 @@ func (s *Stream) drop(ctx context.Context, name string) error {
 
 // info fetches the configuration and state of the partition's stream from the server.
 func (p *partition) info(ctx context.Context, opts ...jetstream.StreamInfoOpt) (info *jetstream.StreamInfo, err error) {
-	err = p.t.s.try(ctx, func(ctx context.Context) error {
+	err = p.t.s.retryBriefly(ctx, func(ctx context.Context) error {
 		info, err = p.st.Info(ctx, opts...)
 		return err
 	})
@@ -271,7 +271,7 @@ func (p *partition) info(ctx context.Context, opts ...jetstream.StreamInfoOpt) (
 // nextValid returns the first valid frame at or after sequence seq, skipping corrupt and foreign messages.
 func (p *partition) nextValid(ctx context.Context, seq uint64) (message, error) {
 	for {
-		m, err := p.at(ctx, seq)
+		m, err := p.messageFrom(ctx, seq)
 		if !errors.Is(err, tidemill.ErrCorrupt) {
 			return m, err
 		}
@@ -282,52 +282,52 @@ func (p *partition) nextValid(ctx context.Context, seq uint64) (message, error) 
 // state fetches the state of the partition's stream, including its first and last sequence.
 func (p *partition) state(ctx context.Context, opts ...jetstream.StreamInfoOpt) (jetstream.StreamState, error) {
 	var info *jetstream.StreamInfo
-	err := p.t.s.persist(ctx, func(ctx context.Context) (err error) {
+	err := p.t.s.retryUntilDone(ctx, func(ctx context.Context) (err error) {
 		info, err = p.st.Info(ctx, opts...)
 		return err
 	})
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound):
-		return jetstream.StreamState{}, p.t.gone()
+		return jetstream.StreamState{}, p.t.deletedError()
 	case err != nil:
 		return jetstream.StreamState{}, wrap(err, "read %v", p)
 	case info.Config.Metadata[metaIdentity] != p.t.identity: // the stream belongs to a newer topic of the same name
-		return jetstream.StreamState{}, p.t.gone()
+		return jetstream.StreamState{}, p.t.deletedError()
 	}
 	p.dropStaleCache() // every read of the log starts by calling this method, so check for a reconnect here
 	return info.State, nil
 }
 
 // readTail reads the end of the log.
-func (p *partition) readTail(ctx context.Context) (tail, error) {
+func (p *partition) readTail(ctx context.Context) (logTail, error) {
 	st, err := p.state(ctx)
 	if err != nil || st.LastSeq == 0 {
-		return tail{}, err
+		return logTail{}, err
 	}
-	t := tail{}
-	m, err := p.last(ctx, "*")
+	t := logTail{}
+	m, err := p.lastMessage(ctx, "*")
 	switch {
 	case err == nil && m.seq >= st.LastSeq:
-		t = tail{seq: m.seq, next: m.Next()}
+		t = logTail{seq: m.seq, next: m.Next()}
 	case err == nil, errors.Is(err, errNone), errors.Is(err, tidemill.ErrCorrupt):
 		if t, err = p.tailBelow(ctx); err != nil {
-			return tail{}, err
+			return logTail{}, err
 		}
 	default:
-		return tail{}, err
+		return logTail{}, err
 	}
-	p.reached(t.seq, t.next)
+	p.recordLogEnd(t.seq, t.next)
 	return t, nil
 }
 
 // tailBelow finds the end of a log whose newest message is missing or is not a valid frame. Messages from other
 // programs hold no rows and are skipped. Offsets of rows that an operator or an age limit has deleted are not reused.
-func (p *partition) tailBelow(ctx context.Context) (tail, error) {
+func (p *partition) tailBelow(ctx context.Context) (logTail, error) {
 	st, err := p.state(ctx, jetstream.WithDeletedDetails(true))
 	if err != nil {
-		return tail{}, err
+		return logTail{}, err
 	}
-	t := tail{seq: st.LastSeq}
+	t := logTail{seq: st.LastSeq}
 	if st.Msgs == 0 {
 		t.next, err = p.nextAfterEmptied(ctx, st.LastSeq)
 		return t, err
@@ -337,10 +337,10 @@ func (p *partition) tailBelow(ctx context.Context) (tail, error) {
 		if slices.Contains(st.Deleted, seq) {
 			continue
 		}
-		m, err := p.at(ctx, seq)
+		m, err := p.messageFrom(ctx, seq)
 		switch {
 		case errors.Is(err, errNone), m.seq > seq:
-			return tail{}, fmt.Errorf("%v: its newest message, sequence %d of stream %s, is damaged on the server's disk, so the next offset is unknown "+
+			return logTail{}, fmt.Errorf("%v: its newest message, sequence %d of stream %s, is damaged on the server's disk, so the next offset is unknown "+
 				"(continue in a new topic: set it and its stream.from in the job's spec, then run \"tidemill submit --from JOB\"): %w", p, seq, streamName(p.t.name, p.p), tidemill.ErrCorrupt)
 		case errors.Is(err, tidemill.ErrCorrupt):
 			if m.Rows > 0 {
@@ -348,7 +348,7 @@ func (p *partition) tailBelow(ctx context.Context) (tail, error) {
 			}
 			continue
 		case err != nil:
-			return tail{}, err
+			return logTail{}, err
 		}
 		t.next = m.Next()
 		break
@@ -381,11 +381,11 @@ func (p *partition) bounds(ctx context.Context) (bounds, error) {
 	if err != nil {
 		return bounds{}, err
 	}
-	now := extent{st.FirstSeq, st.LastSeq, st.Msgs, st.LastTime}
+	now := streamFingerprint{st.FirstSeq, st.LastSeq, st.Msgs, st.LastTime}
 	p.mu.Lock()
 	known := p.cached
 	p.mu.Unlock()
-	if known.extent == now && !known.empty() {
+	if known.streamFingerprint == now && !known.empty() {
 		return known.bounds, nil
 	}
 	b, ok := p.notedBounds(ctx, st, known.bounds)
@@ -424,7 +424,7 @@ func (p *partition) notedBounds(ctx context.Context, st jetstream.StreamState, b
 		if last, err = p.notedEnd(ctx); err != nil || last.Seq != st.LastSeq {
 			return b, false
 		}
-		p.reached(last.Seq, last.Next)
+		p.recordLogEnd(last.Seq, last.Next)
 	}
 	b.next = last.Next
 	return b, true
@@ -439,15 +439,15 @@ func (p *partition) readBounds(ctx context.Context) (bounds, error) {
 	from := p.firstSeq
 	p.mu.Unlock()
 	// A purge only moves the first message forward, so the search can start at the previous first sequence.
-	seq, offset, err := p.first(ctx, max(1, from), t)
+	seq, offset, err := p.firstSeqAndOffset(ctx, max(1, from), t)
 	if err != nil {
 		return bounds{}, err
 	}
 	return bounds{firstSeq: seq, lastSeq: t.seq, firstOffset: offset, next: t.next}, nil
 }
 
-// first returns the first stored sequence at or after seq, and the offset of its first row.
-func (p *partition) first(ctx context.Context, seq uint64, end tail) (uint64, int64, error) {
+// firstSeqAndOffset returns the first stored sequence at or after seq, and the offset of its first row.
+func (p *partition) firstSeqAndOffset(ctx context.Context, seq uint64, end logTail) (uint64, int64, error) {
 	m, err := p.nextValid(ctx, seq)
 	if errors.Is(err, errNone) {
 		m, err = message{seq: end.seq + 1, Frame: frame.Frame{First: end.next}}, nil
@@ -461,7 +461,7 @@ func (p *partition) first(ctx context.Context, seq uint64, end tail) (uint64, in
 			return 0, 0, err
 		}
 		if st.FirstSeq < m.seq { // only a purge advances FirstSeq, so the messages from FirstSeq up to the one that was found are damaged
-			r, _, err := p.t.record(ctx)
+			r, _, err := p.t.readRecord(ctx)
 			if err != nil {
 				return 0, 0, err
 			}
@@ -479,12 +479,12 @@ func (p *partition) first(ctx context.Context, seq uint64, end tail) (uint64, in
 	return m.seq, m.First, nil
 }
 
-// find returns the sequence of the message that holds offset, which must lie within b. At the end of the log it returns
+// seqForOffset returns the sequence of the message that holds offset, which must lie within b. At the end of the log it returns
 // the next sequence. If the message is lost, it returns the sequence after it.
 //
 // Messages of a bulk load have similar sizes, so interpolation search usually succeeds at once. Binary search takes
 // over after a few tries.
-func (p *partition) find(ctx context.Context, b bounds, offset int64) (uint64, error) {
+func (p *partition) seqForOffset(ctx context.Context, b bounds, offset int64) (uint64, error) {
 	if offset >= b.next {
 		return b.lastSeq + 1, nil
 	}

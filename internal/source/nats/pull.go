@@ -49,7 +49,7 @@ func (r *reader) pull(ctx context.Context) error {
 		InactiveThreshold: idleConsumer,
 	})
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return r.p.t.gone()
+		return r.p.t.deletedError()
 	}
 	if apiCode(err) == codeConsumerLimit {
 		return fmt.Errorf("read %v: %w: the server allows no more consumers, and each reader of a partition needs one; raise max_consumers of the account or of stream %s: %w",
@@ -93,7 +93,7 @@ func (r *reader) pull(ctx context.Context) error {
 		if err := r.waitForBufferSpace(ctx); err != nil {
 			return err
 		}
-		batch := r.batch()
+		batch := r.pullBatchSize()
 		request, err := json.Marshal(struct {
 			Batch     int           `json:"batch"`
 			MaxBytes  int           `json:"max_bytes"`
@@ -111,7 +111,7 @@ func (r *reader) pull(ctx context.Context) error {
 			answered()
 			return wrap(err, "read %v", r.p)
 		}
-		got, err := r.drain(ctx, sub, batch, heartbeat, answered)
+		got, err := r.receivePulledMessages(ctx, sub, batch, heartbeat, answered)
 		if err != nil {
 			return err
 		}
@@ -132,12 +132,12 @@ func (r *reader) beginLoad(ctx context.Context) (done func(), err error) {
 	if r.expect >= r.p.highestNext.Load() {
 		return func() {}, nil
 	}
-	return r.p.t.s.loads.begin(ctx)
+	return r.p.t.s.loads.acquire(ctx)
 }
 
-// drain receives the messages of one pull request until the request ends, and returns their number. It calls answered
+// receivePulledMessages receives the messages of one pull request until the request ends, and returns their number. It calls answered
 // when the first message arrives. Status messages do not count, because they may refer to the previous request.
-func (r *reader) drain(ctx context.Context, sub *nats.Subscription, batch int, heartbeat time.Duration, answered func()) (got int, err error) {
+func (r *reader) receivePulledMessages(ctx context.Context, sub *nats.Subscription, batch int, heartbeat time.Duration, answered func()) (got int, err error) {
 	defer answered()
 	for got < batch {
 		m, err := sub.NextMsg(2*heartbeat + time.Second)
@@ -147,7 +147,7 @@ func (r *reader) drain(ctx context.Context, sub *nats.Subscription, batch int, h
 		if len(m.Data) == 0 && m.Header != nil {
 			switch code := m.Header.Get("Status"); code {
 			case "100": // idle heartbeat
-				if err := r.missing(ctx); err != nil {
+				if err := r.checkPurgedRows(ctx); err != nil {
 					return got, err
 				}
 				continue
@@ -172,7 +172,7 @@ func (r *reader) drain(ctx context.Context, sub *nats.Subscription, batch int, h
 		if err != nil {
 			return got, wrap(err, "read %v", r.p)
 		}
-		if err := r.accept(ctx, meta.Sequence.Stream, Appended(m.Header, meta.Timestamp), m.Header.Get(source.WriteHeader), m.Data); err != nil {
+		if err := r.handleMessage(ctx, meta.Sequence.Stream, FirstAppendTime(m.Header, meta.Timestamp), m.Header.Get(source.WriteHeader), m.Data); err != nil {
 			return got, err
 		}
 		got++
@@ -180,15 +180,15 @@ func (r *reader) drain(ctx context.Context, sub *nats.Subscription, batch int, h
 	return got, nil
 }
 
-// share returns the number of bytes that one reader may prefetch. The share shrinks when many readers are open.
-func (s *Stream) share() int {
+// prefetchBytesPerReader returns the number of bytes that one reader may prefetch. The share shrinks when many readers are open.
+func (s *Stream) prefetchBytesPerReader() int {
 	return min(s.cfg.PrefetchBytes, max(minPrefetchBytes, totalPrefetchBytes/int(max(1, s.reading.Load()))))
 }
 
-// batch returns the number of messages to request. A small share is enforced by a message count, because a request's
+// pullBatchSize returns the number of messages to request. A small share is enforced by a message count, because a request's
 // byte limit must allow for the largest possible message.
-func (r *reader) batch() int {
-	share := r.p.t.s.share()
+func (r *reader) pullBatchSize() int {
+	share := r.p.t.s.prefetchBytesPerReader()
 	if share == r.p.t.s.cfg.PrefetchBytes {
 		return pullBatch
 	}
@@ -201,7 +201,7 @@ func (r *reader) batch() int {
 // waitForBufferSpace waits until the unread rows take less than half of the reader's prefetch share.
 func (r *reader) waitForBufferSpace(ctx context.Context) error {
 	for {
-		budget := r.p.t.s.share() / 2
+		budget := r.p.t.s.prefetchBytesPerReader() / 2
 		r.mu.Lock()
 		full := r.bytes+r.rest >= budget
 		r.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// open returns a partition of a topic, or nil if it no longer exists.
-func (s *Stream) open(ctx context.Context, topicName string, number int) (*partition, error) {
+// openPartition returns a partition of a topic, or nil if it no longer exists.
+func (s *Stream) openPartition(ctx context.Context, topicName string, number int) (*partition, error) {
 	t, err := s.Open(ctx, topicName)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, nil
@@ -31,12 +31,12 @@ func (s *Stream) open(ctx context.Context, topicName string, number int) (*parti
 	return parts[number], nil
 }
 
-// Relieve drops the oldest rows that no job needs, until the given number of bytes is free or no such rows are left. It
-// returns the bytes freed. diskspace.Claims defines which rows may be dropped.
+// FreeSpace drops the oldest rows that no job needs, until the given number of bytes is free or no such rows are left. It
+// returns the bytes freed. diskspace.RetentionClaims defines which rows may be dropped.
 //
 // The argument exclusive means that no other process uses the server, which may be completely full. Rows are then
 // purged before the purge is recorded in the bucket.
-func (s *Stream) Relieve(ctx context.Context, bytes int64, exclusive bool) (int64, error) {
+func (s *Stream) FreeSpace(ctx context.Context, bytes int64, exclusive bool) (int64, error) {
 	parts, err := s.Use(ctx, 0)
 	if err != nil {
 		return 0, err
@@ -45,7 +45,7 @@ func (s *Stream) Relieve(ctx context.Context, bytes int64, exclusive bool) (int6
 	var failed error
 	// The sizes in parts are estimates. If a plan frees less than expected, continue with other partitions.
 	for freed < bytes {
-		plan := diskspace.Choose(parts, bytes-freed)
+		plan := diskspace.ChooseDeletions(parts, bytes-freed)
 		if len(plan) == 0 {
 			break
 		}
@@ -56,10 +56,10 @@ func (s *Stream) Relieve(ctx context.Context, bytes int64, exclusive bool) (int6
 		done := map[key]bool{}
 		for _, g := range plan {
 			done[key{g.Topic, g.Partition}] = true
-			p, err := s.open(ctx, g.Topic, g.Partition)
+			p, err := s.openPartition(ctx, g.Topic, g.Partition)
 			if p != nil {
 				var n int64
-				n, err = p.drop(ctx, dropOptions{bytes: g.Bytes, exclusive: exclusive})
+				n, err = p.purgeUnneeded(ctx, dropOptions{bytes: g.Bytes, exclusive: exclusive})
 				freed += n
 			}
 			if err != nil && !errors.Is(err, errHeld) && failed == nil { // continue, because other partitions may free enough
@@ -76,12 +76,12 @@ type dropOptions struct {
 	bytes     int64 // approximate number of bytes to drop; 0 means all that may be dropped
 	before    int64 // drop only rows below this offset; 0 means no limit
 	unread    bool  // also drop rows that no job has read
-	exclusive bool  // no other process uses the server; see Relieve
+	exclusive bool  // no other process uses the server; see FreeSpace
 }
 
-// drop purges messages that lie entirely below the offset from which each retention holder needs rows, but never the
+// purgeUnneeded purges messages that lie entirely below the offset from which each retention holder needs rows, but never the
 // last message. It returns their approximate size in bytes.
-func (p *partition) drop(ctx context.Context, d dropOptions) (int64, error) {
+func (p *partition) purgeUnneeded(ctx context.Context, d dropOptions) (int64, error) {
 	floor, err := p.retentionFloor(ctx, d.unread)
 	if err != nil || floor == 0 {
 		return 0, err
@@ -97,7 +97,7 @@ func (p *partition) drop(ctx context.Context, d dropOptions) (int64, error) {
 	if floor <= b.firstOffset {
 		return 0, nil
 	}
-	keep, err := p.find(ctx, b, floor)
+	keep, err := p.seqForOffset(ctx, b, floor)
 	if err != nil || keep <= b.firstSeq {
 		return 0, err
 	}
@@ -161,7 +161,7 @@ func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d 
 			return errors.Join(err, errHeld)
 		}
 	}
-	if err := p.t.s.try(ctx, func(ctx context.Context) error { return p.st.Purge(ctx, jetstream.WithPurgeSequence(keep)) }); err != nil {
+	if err := p.t.s.retryBriefly(ctx, func(ctx context.Context) error { return p.st.Purge(ctx, jetstream.WithPurgeSequence(keep)) }); err != nil {
 		return wrap(err, "purge %v", p)
 	}
 	p.t.s.cfg.Logger.Info("dropped rows that no job needs", "topic", p.t.name, "partition", p.p, "below", floor)
@@ -174,19 +174,19 @@ func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d 
 // retentionFloor returns the lowest offset that must be kept. If unread is true, rows that no job has read may be
 // dropped regardless of the topic's retention policy.
 func (p *partition) retentionFloor(ctx context.Context, unread bool) (int64, error) {
-	r, err := p.t.s.readers(ctx, p.t.name, p.t.identity)
+	r, err := p.t.s.readRetentionHolders(ctx, p.t.name, p.t.identity)
 	if err != nil {
 		return 0, err
 	}
-	c := r.claims(p.p)
+	c := r.retentionClaims(p.p)
 	c.Yields = c.Yields || unread
-	return c.Floor(), nil
+	return c.FirstNeededOffset(), nil
 }
 
-// done returns the highest offsets that a topic's former retention holders, such as finished jobs, had reached, or nil
+// formerHoldersCut returns the highest offsets that a topic's former retention holders, such as finished jobs, had reached, or nil
 // if there were none. It also returns the revision of the bucket entry that stores them.
-func (s *Stream) done(ctx context.Context, name, identity string) (tidemill.Cut, uint64, error) {
-	data, rev, err := s.value(ctx, doneKey(name, identity))
+func (s *Stream) formerHoldersCut(ctx context.Context, name, identity string) (tidemill.Cut, uint64, error) {
+	data, rev, err := s.bucketValue(ctx, doneKey(name, identity))
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return nil, 0, nil
 	}
@@ -203,7 +203,7 @@ func (s *Stream) done(ctx context.Context, name, identity string) (tidemill.Cut,
 // recordProgress saves the offsets of a retention holder that is about to be removed. It merges them into the highest
 // offsets that the topic's former holders reached.
 func (t *topic) recordProgress(ctx context.Context, key string) error {
-	data, _, err := t.s.value(ctx, key)
+	data, _, err := t.s.bucketValue(ctx, key)
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return nil
 	}
@@ -214,12 +214,12 @@ func (t *topic) recordProgress(ctx context.Context, key string) error {
 	if json.Unmarshal(data, &cut) != nil {
 		return nil
 	}
-	kv, err := t.s.bucket(ctx)
+	kv, err := t.s.ensureBucket(ctx)
 	if err != nil {
 		return err
 	}
 	for {
-		old, rev, err := t.s.done(ctx, t.name, t.identity)
+		old, rev, err := t.s.formerHoldersCut(ctx, t.name, t.identity)
 		if err != nil {
 			return err
 		}
@@ -252,19 +252,19 @@ type storedKeep struct {
 	Room    bool    `json:"room,omitempty"`
 }
 
-// SetKeep implements source.Keeper.
+// SetKeep implements source.RetentionStream.
 func (s *Stream) SetKeep(ctx context.Context, name string, k source.Keep) error {
 	if k.Age < 0 || k.Bytes < 0 {
 		return tidemill.Invalid("the retention limit is negative", "use 0 for no limit")
 	}
-	r, _, err := s.load(ctx, name)
+	r, _, err := s.loadTopicRecord(ctx, name)
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return s.notFound(ctx, name)
 	}
 	if err != nil {
 		return err
 	}
-	kv, err := s.bucket(ctx)
+	kv, err := s.ensureBucket(ctx)
 	if err != nil {
 		return err
 	}
@@ -272,24 +272,24 @@ func (s *Stream) SetKeep(ctx context.Context, name string, k source.Keep) error 
 	if err != nil {
 		return fmt.Errorf("encode the retention policy: %w", err)
 	}
-	err = s.try(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, keepKey(name, r.Identity), b); return err })
+	err = s.retryBriefly(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, keepKey(name, r.Identity), b); return err })
 	return wrap(err, "store the retention policy of topic %q", name)
 }
 
-// Keep implements source.Keeper.
+// Keep implements source.RetentionStream.
 func (s *Stream) Keep(ctx context.Context, name string) (source.Keep, error) {
-	r, _, err := s.load(ctx, name)
+	r, _, err := s.loadTopicRecord(ctx, name)
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return source.Keep{}, s.notFound(ctx, name)
 	}
 	if err != nil {
 		return source.Keep{}, err
 	}
-	return s.keep(ctx, name, r.Identity)
+	return s.readRetentionPolicy(ctx, name, r.Identity)
 }
 
-func (s *Stream) keep(ctx context.Context, name, identity string) (source.Keep, error) {
-	data, _, err := s.value(ctx, keepKey(name, identity))
+func (s *Stream) readRetentionPolicy(ctx context.Context, name, identity string) (source.Keep, error) {
+	data, _, err := s.bucketValue(ctx, keepKey(name, identity))
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return source.Keep{}, nil
 	}
@@ -309,7 +309,7 @@ func parseKeep(name string, data []byte) (source.Keep, error) {
 
 // Expire drops the rows that exceed their topic's retention policy, except rows that a live job has yet to train on.
 func (s *Stream) Expire(ctx context.Context, now time.Time) error {
-	keeps, err := s.entries(ctx, "p.>")
+	keeps, err := s.bucketEntries(ctx, "p.>")
 	if err != nil || len(keeps) == 0 {
 		return err
 	}
@@ -351,13 +351,13 @@ func (t *topic) expire(ctx context.Context, data []byte, now time.Time) error {
 			if err != nil {
 				return err
 			}
-			if _, err := p.drop(ctx, dropOptions{before: before, unread: true}); err != nil && !errors.Is(err, errHeld) {
+			if _, err := p.purgeUnneeded(ctx, dropOptions{before: before, unread: true}); err != nil && !errors.Is(err, errHeld) {
 				return err
 			}
 		}
 		share := k.Bytes / int64(len(parts))
 		if over := int64(st.Bytes) - share; k.Bytes > 0 && over > 0 {
-			if _, err := p.drop(ctx, dropOptions{bytes: over, unread: true}); err != nil && !errors.Is(err, errHeld) {
+			if _, err := p.purgeUnneeded(ctx, dropOptions{bytes: over, unread: true}); err != nil && !errors.Is(err, errHeld) {
 				return err
 			}
 		}

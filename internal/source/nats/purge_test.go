@@ -43,7 +43,7 @@ func TestRelieve(t *testing.T) {
 	b := start(t, broker.Config{MaxStore: 4 << 20})
 	s := stream(t, connect(t, b), nats.Config{})
 	next := fill(t, s, "old")
-	if n, err := s.Relieve(t.Context(), 2<<20, false); n != 0 || err != nil {
+	if n, err := s.FreeSpace(t.Context(), 2<<20, false); n != 0 || err != nil {
 		t.Fatalf("%d bytes went that no job had read: %v", n, err)
 	}
 	if _, err := s.Create(t.Context(), "new", 1, ids(0).Schema()); !errors.Is(err, tidemill.ErrFull) {
@@ -56,11 +56,11 @@ func TestRelieve(t *testing.T) {
 	if err := errors.Join(old.Retain(t.Context(), "job", tidemill.Cut{next / 2}), old.Retain(t.Context(), "job", nil)); err != nil {
 		t.Fatal(err)
 	}
-	n, err := s.Relieve(t.Context(), 1<<20, false)
+	n, err := s.FreeSpace(t.Context(), 1<<20, false)
 	if err != nil || n < 1<<20 || n > 3<<20/2 {
 		t.Fatalf("%d bytes went: %v", n, err)
 	}
-	if n, err = s.Relieve(t.Context(), 4<<20, false); err != nil || n == 0 {
+	if n, err = s.FreeSpace(t.Context(), 4<<20, false); err != nil || n == 0 {
 		t.Fatalf("%d bytes went: %v", n, err)
 	}
 	in, err := old.Info(t.Context())
@@ -68,7 +68,7 @@ func TestRelieve(t *testing.T) {
 		t.Fatalf("held [%d,%d) where half of %d had been read: %v", in.First[0], in.Next[0], next, err)
 	}
 	// The space that the topic had reserved is now available to other topics.
-	if _, err := s.Settle(t.Context(), 1<<40); err != nil {
+	if _, err := s.ReleaseReservedBytes(t.Context(), 1<<40); err != nil {
 		t.Fatal(err)
 	}
 	other, err := s.Create(t.Context(), "new", 1, ids(0).Schema())
@@ -103,7 +103,7 @@ func TestUnreadRows(t *testing.T) {
 		t.Fatal(err)
 	}
 	// the end stored in the bucket may lag behind the log
-	if all := diskspace.Topics(parts); len(all) != 1 || all[0].Topic != "old" || all[0].Stay != all[0].Bytes || all[0].Rows <= 0 || all[0].Rows > next {
+	if all := diskspace.UsageByTopic(parts); len(all) != 1 || all[0].Topic != "old" || all[0].Stay != all[0].Bytes || all[0].Rows <= 0 || all[0].Rows > next {
 		t.Fatalf("%+v", all)
 	}
 	if parts, err = s.Use(t.Context(), 5<<20); err != nil || len(parts) != 0 {
@@ -112,7 +112,7 @@ func TestUnreadRows(t *testing.T) {
 	if err := s.SetKeep(t.Context(), "old", source.Keep{Room: true}); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := s.Relieve(t.Context(), 1<<20, false); err != nil || n < 1<<20 || n > 3<<20/2 {
+	if n, err := s.FreeSpace(t.Context(), 1<<20, false); err != nil || n < 1<<20 || n > 3<<20/2 {
 		t.Fatalf("%d bytes went: %v", n, err)
 	}
 	// The topic's own producer frees space as it appends, and a new job holds the remaining rows.
@@ -128,7 +128,7 @@ func TestUnreadRows(t *testing.T) {
 	if err := old.Retain(t.Context(), "job", in.First); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := s.Relieve(t.Context(), 1<<20, false); err != nil || n != 0 {
+	if n, err := s.FreeSpace(t.Context(), 1<<20, false); err != nil || n != 0 {
 		t.Fatalf("%d bytes went that a job needs: %v", n, err)
 	}
 }
@@ -154,7 +154,7 @@ func TestSmallerLimit(t *testing.T) {
 	if err := top.Retain(t.Context(), "job", tidemill.Cut{next}); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := s.Relieve(t.Context(), 7<<20, false); err != nil || n < 6<<20 {
+	if n, err := s.FreeSpace(t.Context(), 7<<20, false); err != nil || n < 6<<20 {
 		t.Fatalf("%d bytes went: %v", n, err)
 	}
 	if _, err := top.Append(t.Context(), 0, ids(1, 2, 3), ""); err != nil {
@@ -243,14 +243,14 @@ func TestSettleBelowABound(t *testing.T) {
 	}
 	bound := use.Stored + most/4
 	for range 2 {
-		if err := b.Bound(bound); err != nil {
+		if err := b.SetStorageLimit(bound); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.Settle(t.Context(), reserved()-bound); err != nil {
+		if _, err := s.ReleaseReservedBytes(t.Context(), reserved()-bound); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := b.Bound(bound); err != nil || reserved() > bound {
+	if err := b.SetStorageLimit(bound); err != nil || reserved() > bound {
 		t.Fatalf("%d bytes are reserved of %d: %v", reserved(), bound, err)
 	}
 	for err = nil; err == nil; {

@@ -29,12 +29,12 @@ type reader struct {
 	consumed chan struct{} // signaled when the caller has consumed rows; capacity 1
 
 	mu    sync.Mutex
-	queue []fetched // guarded by mu; decoded messages that the caller has not taken yet
-	bytes int       // guarded by mu; total size of queue, in bytes
-	nrows int       // guarded by mu; number of rows in queue
-	rest  int       // guarded by mu; size of the cursor's unread rows, in bytes
-	end   int64     // guarded by mu; last known end offset of the log
-	err   error     // guarded by mu; the error that stopped the reader
+	queue []fetchedPiece // guarded by mu; decoded messages that the caller has not taken yet
+	bytes int            // guarded by mu; total size of queue, in bytes
+	nrows int            // guarded by mu; number of rows in queue
+	rest  int            // guarded by mu; size of the cursor's unread rows, in bytes
+	end   int64          // guarded by mu; last known end offset of the log
+	err   error          // guarded by mu; the error that stopped the reader
 
 	// The following fields are used only by the fetching goroutine.
 	nextSeq          uint64
@@ -43,7 +43,7 @@ type reader struct {
 	decoders         frame.Decoders
 }
 
-type fetched struct {
+type fetchedPiece struct {
 	rows.Piece
 	size int
 }
@@ -109,7 +109,7 @@ func (r *reader) handOut(b tidemill.Batch) (tidemill.Batch, error) {
 	r.rest = rest
 	r.mu.Unlock()
 	signal(r.consumed)
-	if r.current.bytes <= r.p.t.s.share() || 2*rest >= r.current.bytes || 4*b.Rows.NumRows() > int64(r.current.rows) {
+	if r.current.bytes <= r.p.t.s.prefetchBytesPerReader() || 2*rest >= r.current.bytes || 4*b.Rows.NumRows() > int64(r.current.rows) {
 		return b, nil
 	}
 	defer b.Rows.Release()
@@ -129,7 +129,7 @@ func (r *reader) take(pos int64) (rows.Piece, bool) {
 		return rows.Piece{}, false
 	}
 	f := r.queue[0]
-	r.queue[0] = fetched{}
+	r.queue[0] = fetchedPiece{}
 	r.queue = r.queue[1:]
 	r.bytes -= f.size
 	r.rest, r.current = f.size, messageSize{f.size, int(max(1, f.Next()-f.First))}
@@ -137,8 +137,10 @@ func (r *reader) take(pos int64) (rows.Piece, bool) {
 	return f.Piece, true
 }
 
-// AppendStamps implements source.Stamper.
-func (r *reader) AppendStamps(dst []source.Stamp) []source.Stamp { return r.cur.AppendStamps(dst) }
+// AppendStamps implements source.StampReader.
+func (r *reader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
+	return r.cur.AppendStamps(dst)
+}
 
 // Buffered implements source.Reader.
 func (r *reader) Buffered() (int, int64) {
@@ -223,8 +225,8 @@ func fatal(err error) bool {
 		errors.Is(err, tidemill.ErrInvalid) || errors.Is(err, nats.ErrConnectionClosed) || errors.Is(err, tidemill.ErrDenied)
 }
 
-// accept checks, decodes and queues one message. write is the value of its source.WriteHeader.
-func (r *reader) accept(ctx context.Context, seq uint64, at time.Time, write string, data []byte) error {
+// handleMessage checks, decodes and queues one message. write is the value of its source.WriteHeader.
+func (r *reader) handleMessage(ctx context.Context, seq uint64, at time.Time, write string, data []byte) error {
 	if seq < r.nextSeq {
 		return nil // duplicate delivery
 	}
@@ -236,15 +238,15 @@ func (r *reader) accept(ctx context.Context, seq uint64, at time.Time, write str
 	f, err := frame.Parse(data)
 	if err != nil {
 		r.nextSeq = seq + 1
-		if first, next, ok := frame.Torn(data); ok && first == r.expect {
-			r.lose(next, fmt.Sprintf("%v sequence %d: %v", r.p, seq, err))
+		if first, next, ok := frame.CorruptFrameRange(data); ok && first == r.expect {
+			r.queueLostRows(next, fmt.Sprintf("%v sequence %d: %v", r.p, seq, err))
 		} else {
 			r.p.t.s.cfg.Logger.Warn("skipped a message that is not in Tidemill's format", "partition", r.p.String(), "sequence", seq, "err", err)
 		}
 		return nil
 	}
 	if f.First > r.expect {
-		if err := r.hole(ctx, seq, f.First); err != nil {
+		if err := r.handleOffsetGap(ctx, seq, f.First); err != nil {
 			return err
 		}
 	}
@@ -255,22 +257,22 @@ func (r *reader) accept(ctx context.Context, seq uint64, at time.Time, write str
 	rec, err := r.decoders.Rows(ctx, f)
 	switch {
 	case errors.Is(err, tidemill.ErrCorrupt):
-		r.lose(f.Next(), fmt.Sprintf("%v sequence %d: %v", r.p, seq, err))
+		r.queueLostRows(f.Next(), fmt.Sprintf("%v sequence %d: %v", r.p, seq, err))
 		return nil
 	case err != nil:
 		r.nextSeq = seq
 		return err
 	}
-	r.put(rows.Piece{First: f.First, Rows: rec, Appended: at, Write: write}, size)
+	r.queueRows(rows.Piece{First: f.First, Rows: rec, Appended: at, Write: write}, size)
 	return nil
 }
 
-// put queues the rows of one message for the caller. They must include the next expected offset, r.expect.
-func (r *reader) put(p rows.Piece, size int) {
+// queueRows queues the rows of one message for the caller. They must include the next expected offset, r.expect.
+func (r *reader) queueRows(p rows.Piece, size int) {
 	next := p.Next()
-	r.p.reached(r.nextSeq-1, next)
+	r.p.recordLogEnd(r.nextSeq-1, next)
 	r.mu.Lock()
-	r.queue = append(r.queue, fetched{p, size})
+	r.queue = append(r.queue, fetchedPiece{p, size})
 	r.bytes += size
 	r.nrows += int(next - max(r.expect, p.First))
 	r.end = max(r.end, next)
@@ -279,45 +281,45 @@ func (r *reader) put(p rows.Piece, size int) {
 	signal(r.wake)
 }
 
-// lose queues a piece that marks the rows from r.expect up to next as lost. The caller receives them as bad records and
+// queueLostRows queues a piece that marks the rows from r.expect up to next as lost. The caller receives them as bad records and
 // continues after them.
-func (r *reader) lose(next int64, why string) {
+func (r *reader) queueLostRows(next int64, why string) {
 	r.p.t.s.cfg.Logger.Warn("rows of the stream are lost", "partition", r.p.String(), "first", r.expect, "next", next, "why", why)
-	r.put(rows.Piece{First: r.expect, Lost: next - r.expect, Why: why}, 0)
+	r.queueRows(rows.Piece{First: r.expect, Lost: next - r.expect, Why: why}, 0)
 }
 
-// missing checks for purged rows. It returns an error if the rows that the reader expects next were purged. The server
+// checkPurgedRows checks for purged rows. It returns an error if the rows that the reader expects next were purged. The server
 // sends no message about that, so an idle reader has to check.
-func (r *reader) missing(ctx context.Context) error {
+func (r *reader) checkPurgedRows(ctx context.Context) error {
 	if r.expect >= r.p.highestNext.Load() {
 		return nil
 	}
 	b, err := r.p.bounds(ctx)
 	if err == nil && b.firstOffset > r.expect {
-		err = r.p.dropped(r.expect, b.firstOffset)
+		err = r.p.droppedRowsError(r.expect, b.firstOffset)
 	}
 	return err
 }
 
-// hole handles a gap in the log: message seq starts at offset, beyond the expected one. It returns an error if the
+// handleOffsetGap handles a gap in the log: message seq starts at offset, beyond the expected one. It returns an error if the
 // missing rows were purged or should be fetched again, and otherwise marks them as lost.
-func (r *reader) hole(ctx context.Context, seq uint64, offset int64) error {
+func (r *reader) handleOffsetGap(ctx context.Context, seq uint64, offset int64) error {
 	b, err := r.p.bounds(ctx)
 	if err != nil {
 		return err
 	}
 	if b.firstOffset > r.expect {
-		return r.p.dropped(r.expect, b.firstOffset)
+		return r.p.droppedRowsError(r.expect, b.firstOffset)
 	}
 	// The server never returns a message whose checksum does not match. If a second request returns the missing
 	// message, it was only lost in transit.
-	m, err := r.p.at(ctx, r.nextSeq)
+	m, err := r.p.messageFrom(ctx, r.nextSeq)
 	switch {
 	case err != nil && !errors.Is(err, tidemill.ErrCorrupt):
 		return err
 	case err != nil || m.seq < seq:
 		return fmt.Errorf("%v: sequence %d came before %d: %w", r.p, seq, r.nextSeq, tidemill.ErrUnavailable)
 	}
-	r.lose(offset, fmt.Sprintf("%v: offsets [%d,%d) are missing from the log, damaged on the server's disk or deleted", r.p, r.expect, offset))
+	r.queueLostRows(offset, fmt.Sprintf("%v: offsets [%d,%d) are missing from the log, damaged on the server's disk or deleted", r.p, r.expect, offset))
 	return nil
 }

@@ -17,8 +17,8 @@ import (
 // A server that is shutting down refuses requests with an out-of-space error. Clients that create topics meanwhile must
 // wait for the restart instead of reporting a full stream.
 func TestRestartIsNotFull(t *testing.T) {
-	testrun.Slow(t, "the server restarts eight times")
-	cfg := broker.Config{Dir: t.TempDir(), Listen: brokertest.Address(t)}
+	testrun.SkipUnlessSlow(t, "the server restarts eight times")
+	cfg := broker.Config{Dir: t.TempDir(), Listen: brokertest.FreeAddress(t)}
 	b, err := broker.Start(cfg)
 	if err != nil {
 		t.Fatal(err)

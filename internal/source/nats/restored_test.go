@@ -19,7 +19,7 @@ import (
 // A producer outlives a stream that is replaced by its backup. It must neither leave a gap nor use offsets of the lost stream.
 func TestProducerOutlivesARestore(t *testing.T) {
 	ctx := within(t, time.Minute)
-	address, live, backup := brokertest.Address(t), t.TempDir(), t.TempDir()
+	address, live, backup := brokertest.FreeAddress(t), t.TempDir(), t.TempDir()
 	var b *broker.Broker
 	check := func(err error) {
 		t.Helper()
@@ -70,7 +70,7 @@ func TestProducerOutlivesARestore(t *testing.T) {
 // A producer of an earlier release may store a key in the bucket of a restored stream that never had the key's rows.
 func TestNotedKeyWithoutRows(t *testing.T) {
 	ctx := within(t, time.Minute)
-	b, err := broker.Start(broker.Config{Dir: t.TempDir(), Listen: brokertest.Address(t)})
+	b, err := broker.Start(broker.Config{Dir: t.TempDir(), Listen: brokertest.FreeAddress(t)})
 	if err != nil {
 		t.Fatal(err)
 	}

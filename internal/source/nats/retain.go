@@ -22,10 +22,10 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 	if err := source.CheckName("holder", holder); err != nil {
 		return err
 	}
-	if err := t.s.check(); err != nil {
+	if err := t.s.checkOpen(); err != nil {
 		return err
 	}
-	kv, err := t.s.bucket(ctx)
+	kv, err := t.s.ensureBucket(ctx)
 	if err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 		if err := t.recordProgress(ctx, key); err != nil {
 			return err
 		}
-		if err := t.s.try(ctx, func(ctx context.Context) error { return kv.Delete(ctx, key) }); err != nil && !errors.Is(err, jetstream.ErrKeyNotFound) {
+		if err := t.s.retryBriefly(ctx, func(ctx context.Context) error { return kv.Delete(ctx, key) }); err != nil && !errors.Is(err, jetstream.ErrKeyNotFound) {
 			return wrap(err, "release holder %q of topic %q", holder, t.name)
 		}
 		return nil
@@ -49,7 +49,7 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 	if err := t.checkFloor(ctx, cut); err != nil {
 		return err
 	}
-	if err := t.s.try(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, key, b); return err }); err != nil {
+	if err := t.s.retryBriefly(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, key, b); return err }); err != nil {
 		return wrap(err, "hold topic %q for %q", t.name, holder)
 	}
 	// A purge records the new lowest offset (the floor) and then rechecks the retention holders. Retain writes the
@@ -70,14 +70,14 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 		if err != nil {
 			return err
 		}
-		p.saveEndLater(link, end{b.lastSeq, b.next}, "", lastKey{number: -1})
+		p.saveEndLater(link, logEnd{b.lastSeq, b.next}, "", lastKey{number: -1})
 	}
 	return nil
 }
 
 // checkFloor returns tidemill.ErrNotFound if any row at or after cut has been dropped.
 func (t *topic) checkFloor(ctx context.Context, cut tidemill.Cut) error {
-	r, _, err := t.record(ctx)
+	r, _, err := t.readRecord(ctx)
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (t *topic) checkFloor(ctx context.Context, cut tidemill.Cut) error {
 			return err
 		}
 		if from < b.firstOffset {
-			return source.Dropped(t.name, p, from, b.firstOffset)
+			return source.DroppedRowError(t.name, p, from, b.firstOffset)
 		}
 	}
 	return nil
@@ -113,7 +113,7 @@ func (p *partition) purgeIfNearLimit(ctx context.Context) error {
 	if limit := info.Config.MaxBytes; limit <= 0 || info.State.Bytes <= uint64(limit)/5*4 {
 		return nil
 	}
-	_, err = p.purge(ctx)
+	_, err = p.purgeOldestRows(ctx)
 	return err
 }
 
@@ -121,17 +121,17 @@ func (p *partition) purgeIfNearLimit(ctx context.Context) error {
 // retried.
 func (p *partition) growOrPurge(ctx context.Context, cause error) (bool, error) {
 	if apiCode(cause) == codeStoreFailed { // the partition has reached its own limit, or the disk is full
-		grown, err := p.grow(ctx)
+		grown, err := p.growReservation(ctx)
 		if grown || err != nil {
 			return grown, err
 		}
 	}
-	return p.purge(ctx)
+	return p.purgeOldestRows(ctx)
 }
 
-// grow reserves more of the server's storage, by doubling the reservation up to a step of maxStep. If no space is left,
+// growReservation reserves more of the server's storage, by doubling the reservation up to a step of maxStep. If no space is left,
 // it reclaims unused reservations. It reports whether the append should be retried.
-func (p *partition) grow(ctx context.Context) (bool, error) {
+func (p *partition) growReservation(ctx context.Context) (bool, error) {
 	if p.t.s.cfg.MaxPartitionBytes != 0 {
 		return false, nil
 	}
@@ -146,7 +146,7 @@ func (p *partition) grow(ctx context.Context) (bool, error) {
 	for step := min(max(cfg.MaxBytes, minReserve), maxStep); step >= minReserve; step /= 4 {
 		next := cfg
 		next.MaxBytes += step
-		err := p.t.s.try(ctx, func(ctx context.Context) error {
+		err := p.t.s.retryBriefly(ctx, func(ctx context.Context) error {
 			_, err := p.t.s.js.UpdateStream(ctx, next)
 			return err
 		})
@@ -171,8 +171,8 @@ func (p *partition) tooLarge(ctx context.Context, size int, cause error) error {
 		tidemill.Invalid("a message of %d bytes is larger than %s, %d bytes", "raise it to 1 MiB, which is NATS' default", size, what, limit), cause)
 }
 
-// full returns the error for an append that failed for lack of space.
-func (p *partition) full(ctx context.Context, size int, cause error) error {
+// noSpaceError returns the error for an append that failed for lack of space.
+func (p *partition) noSpaceError(ctx context.Context, size int, cause error) error {
 	limit := "the server's store limit"
 	if info, err := p.info(ctx); err == nil && info.Config.MaxBytes > 0 {
 		limit = fmt.Sprintf("its limit of %d bytes (it holds %d)", info.Config.MaxBytes, info.State.Bytes)
@@ -190,14 +190,14 @@ func (p *partition) full(ctx context.Context, size int, cause error) error {
 	return fmt.Errorf("append %d bytes to %v: it has reached %s; the stored rows are intact; %s: %w: %w", size, p, limit, remedy, tidemill.ErrFull, cause)
 }
 
-// purge drops up to an eighth of the partition, limited to rows that no holder needs. It keeps the remaining history,
+// purgeOldestRows drops up to an eighth of the partition, limited to rows that no holder needs. It keeps the remaining history,
 // from which versions can be rebuilt. It reports whether any rows were dropped.
-func (p *partition) purge(ctx context.Context) (bool, error) {
+func (p *partition) purgeOldestRows(ctx context.Context) (bool, error) {
 	st, err := p.state(ctx)
 	if err != nil {
 		return false, err
 	}
-	n, err := p.drop(ctx, dropOptions{bytes: int64(st.Bytes/8) + 1})
+	n, err := p.purgeUnneeded(ctx, dropOptions{bytes: int64(st.Bytes/8) + 1})
 	if errors.Is(err, errHeld) {
 		return false, nil // a new holder needs the rows; purge again the next time space is short
 	}
@@ -207,7 +207,7 @@ func (p *partition) purge(ctx context.Context) (bool, error) {
 // raiseFloor announces a purge by raising the partition's lowest retained offset in the topic's record.
 func (p *partition) raiseFloor(ctx context.Context, floor int64) error {
 	for {
-		r, rev, err := p.t.record(ctx)
+		r, rev, err := p.t.readRecord(ctx)
 		if err != nil {
 			return err
 		}
@@ -218,7 +218,7 @@ func (p *partition) raiseFloor(ctx context.Context, floor int64) error {
 			return nil
 		}
 		r.Floor[p.p] = floor
-		if _, err = p.t.s.store(ctx, p.t.name, r, rev); !errors.Is(err, tidemill.ErrConflict) {
+		if _, err = p.t.s.storeTopicRecord(ctx, p.t.name, r, rev); !errors.Is(err, tidemill.ErrConflict) {
 			return err
 		}
 	}
@@ -226,7 +226,7 @@ func (p *partition) raiseFloor(ctx context.Context, floor int64) error {
 
 // keysBelow returns the messages before the given sequence that hold the last key of their prefix.
 func (p *partition) keysBelow(ctx context.Context, keep uint64) ([]message, error) {
-	info, err := p.info(ctx, jetstream.WithSubjectFilter(p.subjects()))
+	info, err := p.info(ctx, jetstream.WithSubjectFilter(p.subjectWildcard()))
 	if err != nil {
 		return nil, wrap(err, "list the key prefixes of %v", p)
 	}
@@ -236,7 +236,7 @@ func (p *partition) keysBelow(ctx context.Context, keep uint64) ([]message, erro
 		if token == noPrefix || strings.HasPrefix(token, requestToken) {
 			continue
 		}
-		m, err := p.last(ctx, token)
+		m, err := p.lastMessage(ctx, token)
 		if errors.Is(err, errNone) {
 			st, serr := p.state(ctx, jetstream.WithSubjectFilter(subj))
 			if serr == nil && st.Subjects[subj] == 0 {

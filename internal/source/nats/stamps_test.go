@@ -36,12 +36,12 @@ func TestStampsWithoutAWrite(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	frame.Seal(m.Data, n)
+	frame.SetOffsetAndChecksum(m.Data, n)
 	if _, err := js.PublishMsg(ctx, &natsgo.Msg{Subject: m.Subject, Data: m.Data, Header: natsgo.Header{source.WriteHeader: {"damaged"}}}); err != nil {
 		t.Fatal(err)
 	}
-	got := sourcetest.Stamps(ctx, t, top, 0, 0, 300)
-	if len(got) != 2*n || got[0].Time != m.Time.UnixNano() || slices.ContainsFunc(got, func(s source.Stamp) bool { return s.Of != source.AppendTime }) {
+	got := sourcetest.ReadStamps(ctx, t, top, 0, 0, 300)
+	if len(got) != 2*n || got[0].Time != m.Time.UnixNano() || slices.ContainsFunc(got, func(s source.WriteStamp) bool { return s.Of != source.AppendTime }) {
 		t.Errorf("%d stamps, from %v to %v", len(got), got[0], got[len(got)-1])
 	}
 }
@@ -54,10 +54,10 @@ func TestBringKeepsWrites(t *testing.T) {
 	if _, err := source.AppendWrite(ctx, make1(t, from), 0, ids(1, 2, 3), "", w); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := from.Bring(ctx, to); err != nil {
+	if _, err := from.CopyMissingRows(ctx, to); err != nil {
 		t.Fatal(err)
 	}
-	if got := sourcetest.Stamps(ctx, t, make1(t, to), 0, 0, 10); !slices.Equal(got, sourcetest.StampsOf(w)) {
+	if got := sourcetest.ReadStamps(ctx, t, make1(t, to), 0, 0, 10); !slices.Equal(got, sourcetest.ExpectedStamps(w)) {
 		t.Errorf("got %v", got)
 	}
 }

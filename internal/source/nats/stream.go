@@ -32,7 +32,7 @@ type Stream struct {
 	closing chan struct{}  // closed by Close
 	writers sync.WaitGroup // goroutines that write the partitions' ends to the bucket
 	reading atomic.Int64   // number of open readers
-	loads   loads
+	loads   logReadSemaphore
 
 	reclaims singleflight.Group // lets partitions that run out of space at the same time share one attempt to reclaim unused reservations
 
@@ -45,8 +45,8 @@ type Stream struct {
 }
 
 var (
-	_ source.Stream = (*Stream)(nil)
-	_ source.Keeper = (*Stream)(nil)
+	_ source.Stream          = (*Stream)(nil)
+	_ source.RetentionStream = (*Stream)(nil)
 )
 
 // New returns a Stream that uses nc. The caller still owns the connection. New does no I/O.
@@ -58,10 +58,10 @@ func New(nc *nats.Conn, cfg Config) (*Stream, error) {
 	if err != nil {
 		return nil, wrap(err, "use JetStream")
 	}
-	return &Stream{cfg: cfg, nc: nc, js: js, closing: make(chan struct{}), loads: make(loads, maxLoads), topics: make(map[string]*topic)}, nil
+	return &Stream{cfg: cfg, nc: nc, js: js, closing: make(chan struct{}), loads: make(logReadSemaphore, maxLoads), topics: make(map[string]*topic)}, nil
 }
 
-func (s *Stream) check() error {
+func (s *Stream) checkOpen() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -72,7 +72,7 @@ func (s *Stream) check() error {
 
 // Create implements source.Stream.
 func (s *Stream) Create(ctx context.Context, name string, partitions int, schema *arrow.Schema) (source.Topic, error) {
-	if err := errors.Join(source.CheckName("topic", name), source.CheckPartitions(name, partitions), s.check()); err != nil {
+	if err := errors.Join(source.CheckName("topic", name), source.CheckPartitions(name, partitions), s.checkOpen()); err != nil {
 		return nil, err
 	}
 	if schema != nil {
@@ -82,7 +82,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 		}
 	}
 	for {
-		r, rev, err := s.load(ctx, name)
+		r, rev, err := s.loadTopicRecord(ctx, name)
 		switch {
 		case errors.Is(err, jetstream.ErrKeyNotFound):
 			if schema == nil {
@@ -92,13 +92,13 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 			if err != nil {
 				return nil, err
 			}
-			r = record{
+			r = topicRecord{
 				Identity:   strconv.FormatUint(s.cfg.Rand()|1<<63, 36)[:8],
 				Partitions: max(1, partitions),
 				State:      stateMaking,
 				Schemas:    []schemaEdit{edit},
 			}
-			if rev, err = s.store(ctx, name, r, 0); errors.Is(err, tidemill.ErrConflict) {
+			if rev, err = s.storeTopicRecord(ctx, name, r, 0); errors.Is(err, tidemill.ErrConflict) {
 				continue
 			} else if err != nil {
 				return nil, err
@@ -106,7 +106,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 		case err != nil:
 			return nil, err
 		case r.State == stateDeleting:
-			if err := s.erase(ctx, name, r, rev); err != nil && !errors.Is(err, tidemill.ErrConflict) {
+			if err := s.deleteMarkedTopic(ctx, name, r, rev); err != nil && !errors.Is(err, tidemill.ErrConflict) {
 				return nil, err
 			}
 			continue
@@ -119,21 +119,21 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 			if err != nil {
 				return nil, err
 			}
-			if err := rows.Compatible(current, schema); err != nil {
+			if err := rows.CheckCompatible(current, schema); err != nil {
 				return nil, fmt.Errorf("topic %q: %w", name, err)
 			}
 		}
-		if r, err = s.finish(ctx, name, r, rev); errors.Is(err, tidemill.ErrConflict) {
+		if r, err = s.finishTopicCreation(ctx, name, r, rev); errors.Is(err, tidemill.ErrConflict) {
 			continue
 		} else if err != nil {
 			return nil, err
 		}
-		return s.handle(ctx, name, r)
+		return s.sharedHandle(ctx, name, r)
 	}
 }
 
-// finish creates the missing partitions of a topic that is being created or grown, and marks the topic as ready.
-func (s *Stream) finish(ctx context.Context, name string, r record, rev uint64) (record, error) {
+// finishTopicCreation creates the missing partitions of a topic that is being created or grown, and marks the topic as ready.
+func (s *Stream) finishTopicCreation(ctx context.Context, name string, r topicRecord, rev uint64) (topicRecord, error) {
 	if r.State == stateReady {
 		return r, nil
 	}
@@ -147,7 +147,7 @@ func (s *Stream) finish(ctx context.Context, name string, r record, rev uint64) 
 		return r, err
 	}
 	r.State = stateReady
-	_, err := s.store(ctx, name, r, rev)
+	_, err := s.storeTopicRecord(ctx, name, r, rev)
 	return r, err
 }
 
@@ -184,7 +184,7 @@ func (s *Stream) makePartition(ctx context.Context, name, identity string, p int
 // adopt accepts an existing partition if it belongs to the same topic. It may have been created before a crash, or
 // concurrently by another process.
 func (s *Stream) adopt(ctx context.Context, name, identity string, p int) error {
-	st, err := s.log(ctx, streamName(name, p))
+	st, err := s.openJetStream(ctx, streamName(name, p))
 	if err != nil {
 		return wrap(err, "open partition %d of topic %q", p, name)
 	}
@@ -197,28 +197,28 @@ func (s *Stream) adopt(ctx context.Context, name, identity string, p int) error 
 
 // Open implements source.Stream.
 func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
-	if err := errors.Join(source.CheckName("topic", name), s.check()); err != nil {
+	if err := errors.Join(source.CheckName("topic", name), s.checkOpen()); err != nil {
 		return nil, err
 	}
 	for {
-		r, rev, err := s.load(ctx, name)
+		r, rev, err := s.loadTopicRecord(ctx, name)
 		switch {
 		case errors.Is(err, jetstream.ErrKeyNotFound), err == nil && r.State == stateDeleting:
 			return nil, s.notFound(ctx, name)
 		case err != nil:
 			return nil, err
 		}
-		if r, err = s.finish(ctx, name, r, rev); errors.Is(err, tidemill.ErrConflict) {
+		if r, err = s.finishTopicCreation(ctx, name, r, rev); errors.Is(err, tidemill.ErrConflict) {
 			continue
 		} else if err != nil {
 			return nil, err
 		}
-		return s.handle(ctx, name, r)
+		return s.sharedHandle(ctx, name, r)
 	}
 }
 
-// handle returns the shared handle of a topic, and creates it if there is none with this identity.
-func (s *Stream) handle(ctx context.Context, name string, r record) (*topic, error) {
+// sharedHandle returns the shared handle of a topic, and creates it if there is none with this identity.
+func (s *Stream) sharedHandle(ctx context.Context, name string, r topicRecord) (*topic, error) {
 	byPrint, current, err := r.schemas()
 	if err != nil {
 		return nil, fmt.Errorf("topic %q: %w", name, err)
@@ -232,7 +232,7 @@ func (s *Stream) handle(ctx context.Context, name string, r record) (*topic, err
 	}
 	s.mu.Unlock()
 	t.updateSchemas(byPrint, current)
-	return t, t.extend(ctx, r)
+	return t, t.openNewPartitions(ctx, r)
 }
 
 func (s *Stream) notFound(ctx context.Context, name string) error {
@@ -245,16 +245,16 @@ func (s *Stream) notFound(ctx context.Context, name string) error {
 
 // Topics implements source.Stream.
 func (s *Stream) Topics(ctx context.Context) ([]string, error) {
-	if err := s.check(); err != nil {
+	if err := s.checkOpen(); err != nil {
 		return nil, err
 	}
-	all, err := s.entries(ctx, "t.*")
+	all, err := s.bucketEntries(ctx, "t.*")
 	if err != nil {
 		return nil, err
 	}
 	names := make([]string, 0, len(all))
 	for key, value := range all {
-		var r record
+		var r topicRecord
 		if json.Unmarshal(value, &r) == nil && (r.State == stateReady || r.State == stateGrowing) {
 			names = append(names, unescape(strings.TrimPrefix(key, "t.")))
 		}
@@ -265,11 +265,11 @@ func (s *Stream) Topics(ctx context.Context) ([]string, error) {
 
 // Delete implements source.Stream. It also drops partitions that were left without a record.
 func (s *Stream) Delete(ctx context.Context, name string) error {
-	if err := errors.Join(source.CheckName("topic", name), s.check()); err != nil {
+	if err := errors.Join(source.CheckName("topic", name), s.checkOpen()); err != nil {
 		return err
 	}
 	for began := false; ; began = true {
-		r, rev, err := s.load(ctx, name)
+		r, rev, err := s.loadTopicRecord(ctx, name)
 		if errors.Is(err, jetstream.ErrKeyNotFound) {
 			if began { // the record was deleted by a concurrent call, or by this call although the reply was lost
 				return nil
@@ -284,42 +284,42 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 		}
 		if r.State != stateDeleting {
 			r.State = stateDeleting
-			if rev, err = s.store(ctx, name, r, rev); errors.Is(err, tidemill.ErrConflict) {
+			if rev, err = s.storeTopicRecord(ctx, name, r, rev); errors.Is(err, tidemill.ErrConflict) {
 				continue
 			} else if err != nil {
 				return err
 			}
 		}
-		if err := s.erase(ctx, name, r, rev); !errors.Is(err, tidemill.ErrConflict) {
+		if err := s.deleteMarkedTopic(ctx, name, r, rev); !errors.Is(err, tidemill.ErrConflict) {
 			return err
 		}
 	}
 }
 
-// erase deletes the partitions and bucket entries of a topic that is marked for deletion. It deletes the topic's record
+// deleteMarkedTopic deletes the partitions and bucket entries of a topic that is marked for deletion. It deletes the topic's record
 // last.
-func (s *Stream) erase(ctx context.Context, name string, r record, rev uint64) error {
+func (s *Stream) deleteMarkedTopic(ctx context.Context, name string, r topicRecord, rev uint64) error {
 	for p := range r.Partitions {
-		if err := s.drop(ctx, streamName(name, p)); err != nil {
+		if err := s.deleteJetStream(ctx, streamName(name, p)); err != nil {
 			return wrap(err, "delete partition %d of topic %q", p, name)
 		}
 	}
-	kv, err := s.bucket(ctx)
+	kv, err := s.ensureBucket(ctx)
 	if err != nil {
 		return err
 	}
 	for _, pattern := range []string{holderKeys(name, r.Identity), lastKeyKeys(name, r.Identity), endKeys(name, r.Identity), doneKey(name, r.Identity), keepKey(name, r.Identity)} {
-		all, err := s.entries(ctx, pattern)
+		all, err := s.bucketEntries(ctx, pattern)
 		if err != nil {
 			return err
 		}
 		for key := range all {
-			if err := s.try(ctx, func(ctx context.Context) error { return kv.Purge(ctx, key) }); err != nil {
+			if err := s.retryBriefly(ctx, func(ctx context.Context) error { return kv.Purge(ctx, key) }); err != nil {
 				return wrap(err, "delete the bucket entries of topic %q", name)
 			}
 		}
 	}
-	if err := s.try(ctx, func(ctx context.Context) error { return kv.Delete(ctx, topicKey(name), jetstream.LastRevision(rev)) }); err != nil {
+	if err := s.retryBriefly(ctx, func(ctx context.Context) error { return kv.Delete(ctx, topicKey(name), jetstream.LastRevision(rev)) }); err != nil {
 		if isConflict(err) {
 			return fmt.Errorf("delete topic %q: %w", name, tidemill.ErrConflict)
 		}
@@ -333,7 +333,7 @@ func (s *Stream) erase(ctx context.Context, name string, r record, rev uint64) e
 
 func (s *Stream) eraseLeftovers(ctx context.Context, name string) (found bool, err error) {
 	for p := 0; ; p++ {
-		st, err := s.log(ctx, streamName(name, p))
+		st, err := s.openJetStream(ctx, streamName(name, p))
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			return found, nil
 		}
@@ -343,7 +343,7 @@ func (s *Stream) eraseLeftovers(ctx context.Context, name string) (found bool, e
 		if st.CachedInfo().Config.Metadata[metaTopic] != name {
 			return found, nil
 		}
-		if err := s.drop(ctx, streamName(name, p)); err != nil {
+		if err := s.deleteJetStream(ctx, streamName(name, p)); err != nil {
 			return found, wrap(err, "delete partition %d of topic %q", p, name)
 		}
 		found = true

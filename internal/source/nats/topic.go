@@ -32,7 +32,7 @@ type topic struct {
 	schemas map[uint64]*arrow.Schema // guarded by mu; all known schema versions, by fingerprint
 	current *arrow.Schema            // guarded by mu; newest known schema
 	print   uint64                   // guarded by mu; fingerprint of the current schema
-	fitter  *rows.Fitter             // guarded by mu; converts rows to the current schema
+	fitter  *rows.SchemaConverter    // guarded by mu; converts rows to the current schema
 }
 
 // updateSchemas adopts the schemas from a topic record, unless the cached ones are at least as new. Schema versions are
@@ -46,7 +46,7 @@ func (t *topic) updateSchemas(byPrint map[uint64]*arrow.Schema, current *arrow.S
 	// Keep the existing schema pointers, because readers and appenders compare schemas by pointer.
 	maps.Copy(byPrint, t.schemas)
 	t.schemas, t.current, t.print = byPrint, current, rows.Fingerprint(current)
-	t.fitter = rows.NewFitter(current, t.s.cfg.Mem)
+	t.fitter = rows.NewSchemaConverter(current, t.s.cfg.Mem)
 }
 
 func (t *topic) schema() *arrow.Schema {
@@ -55,7 +55,7 @@ func (t *topic) schema() *arrow.Schema {
 	return t.current
 }
 
-func (t *topic) fit() (*rows.Fitter, uint64) {
+func (t *topic) currentFitter() (*rows.SchemaConverter, uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.fitter, t.print
@@ -68,7 +68,7 @@ func (t *topic) partitions() []*partition {
 	return t.parts
 }
 
-func (t *topic) grown() []int {
+func (t *topic) formerPartitionCounts() []int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Clone(t.former)
@@ -77,9 +77,9 @@ func (t *topic) grown() []int {
 // maxParallelRequests limits the number of concurrent requests about a topic's partitions.
 const maxParallelRequests = 8
 
-// extend opens the usable partitions in r that are not yet open. Only one caller does the work, because a job starts
+// openNewPartitions opens the usable partitions in r that are not yet open. Only one caller does the work, because a job starts
 // one reader per partition at the same time.
-func (t *topic) extend(ctx context.Context, r record) error {
+func (t *topic) openNewPartitions(ctx context.Context, r topicRecord) error {
 	n := r.Partitions
 	if r.State == stateGrowing && len(r.Former) > 0 {
 		n = r.Former[len(r.Former)-1]
@@ -121,7 +121,7 @@ func (t *topic) extend(ctx context.Context, r record) error {
 
 // open opens the JetStream stream of partition p and checks that it belongs to this topic.
 func (t *topic) open(ctx context.Context, p int) (*partition, error) {
-	st, err := t.s.log(ctx, streamName(t.name, p))
+	st, err := t.s.openJetStream(ctx, streamName(t.name, p))
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil, fmt.Errorf("partition %d of topic %q is missing from the server; if its store was damaged, look for files that were moved aside: %w", p, t.name, tidemill.ErrCorrupt)
 	}
@@ -131,7 +131,7 @@ func (t *topic) open(ctx context.Context, p int) (*partition, error) {
 	if got := st.CachedInfo().Config.Metadata[metaIdentity]; got != t.identity {
 		return nil, fmt.Errorf("partition %d of topic %q belongs to another topic of that name: %w", p, t.name, tidemill.ErrCorrupt)
 	}
-	if err := bucket.Raise(ctx, t.s.js, st, t.s.cfg.Replicas); err != nil {
+	if err := bucket.RaiseReplicas(ctx, t.s.js, st, t.s.cfg.Replicas); err != nil {
 		// The partition is still usable with fewer replicas.
 		t.s.cfg.Logger.Warn("a partition has fewer replicas than requested", "topic", t.name, "partition", p, "why", err)
 	}
@@ -142,7 +142,7 @@ func (t *topic) open(ctx context.Context, p int) (*partition, error) {
 // operation after a crash.
 func (t *topic) Grow(ctx context.Context, partitions int) error {
 	for {
-		r, rev, err := t.record(ctx)
+		r, rev, err := t.readRecord(ctx)
 		if err != nil {
 			return err
 		}
@@ -154,18 +154,18 @@ func (t *topic) Grow(ctx context.Context, partitions int) error {
 				r.Former = append(r.Former, r.Partitions)
 			}
 			r.Partitions, r.State = partitions, stateGrowing
-			if rev, err = t.s.store(ctx, t.name, r, rev); errors.Is(err, tidemill.ErrConflict) {
+			if rev, err = t.s.storeTopicRecord(ctx, t.name, r, rev); errors.Is(err, tidemill.ErrConflict) {
 				continue
 			} else if err != nil {
 				return err
 			}
 		}
-		if r, err = t.s.finish(ctx, t.name, r, rev); errors.Is(err, tidemill.ErrConflict) {
+		if r, err = t.s.finishTopicCreation(ctx, t.name, r, rev); errors.Is(err, tidemill.ErrConflict) {
 			continue
 		} else if err != nil {
 			return err
 		}
-		return t.extend(ctx, r)
+		return t.openNewPartitions(ctx, r)
 	}
 }
 
@@ -190,7 +190,7 @@ func (t *topic) schemaOf(ctx context.Context, print uint64) (*arrow.Schema, erro
 
 // refresh reloads the topic's record and picks up new schemas and partitions.
 func (t *topic) refresh(ctx context.Context) error {
-	r, _, err := t.record(ctx)
+	r, _, err := t.readRecord(ctx)
 	if err != nil {
 		return err
 	}
@@ -199,27 +199,27 @@ func (t *topic) refresh(ctx context.Context) error {
 		return fmt.Errorf("topic %q: %w", t.name, err)
 	}
 	t.updateSchemas(byPrint, current)
-	return t.extend(ctx, r)
+	return t.openNewPartitions(ctx, r)
 }
 
-// record reads the topic's record. It returns tidemill.ErrNotFound if the topic was deleted or recreated.
-func (t *topic) record(ctx context.Context) (record, uint64, error) {
-	if err := t.s.check(); err != nil {
-		return record{}, 0, err
+// readRecord reads the topic's record. It returns tidemill.ErrNotFound if the topic was deleted or recreated.
+func (t *topic) readRecord(ctx context.Context) (topicRecord, uint64, error) {
+	if err := t.s.checkOpen(); err != nil {
+		return topicRecord{}, 0, err
 	}
-	r, rev, err := t.s.load(ctx, t.name)
+	r, rev, err := t.s.loadTopicRecord(ctx, t.name)
 	switch {
 	case errors.Is(err, tidemill.ErrNotFound):
-		return r, 0, t.gone()
+		return r, 0, t.deletedError()
 	case err != nil:
 		return r, 0, err
 	case r.Identity != t.identity || r.State == stateDeleting:
-		return r, 0, t.gone()
+		return r, 0, t.deletedError()
 	}
 	return r, rev, nil
 }
 
-func (t *topic) gone() error {
+func (t *topic) deletedError() error {
 	return fmt.Errorf("topic %q was deleted: %w", t.name, tidemill.ErrNotFound)
 }
 
@@ -230,7 +230,7 @@ func (t *topic) Info(ctx context.Context) (source.Info, error) {
 	}
 	parts := t.partitions()
 	in := source.Info{
-		Name: t.name, Partitions: len(parts), Former: t.grown(), Identity: t.identity, Schema: t.schema(),
+		Name: t.name, Partitions: len(parts), Former: t.formerPartitionCounts(), Identity: t.identity, Schema: t.schema(),
 		First: make(tidemill.Cut, len(parts)), Next: make(tidemill.Cut, len(parts)),
 	}
 	g, gctx := errgroup.WithContext(ctx)
@@ -251,7 +251,7 @@ func (t *topic) Info(ctx context.Context) (source.Info, error) {
 // Evolve implements source.Topic.
 func (t *topic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 	for {
-		r, rev, err := t.record(ctx)
+		r, rev, err := t.readRecord(ctx)
 		if err != nil {
 			return err
 		}
@@ -272,7 +272,7 @@ func (t *topic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 			return err
 		}
 		r.Schemas = append(r.Schemas, edit)
-		if _, err = t.s.store(ctx, t.name, r, rev); errors.Is(err, tidemill.ErrConflict) {
+		if _, err = t.s.storeTopicRecord(ctx, t.name, r, rev); errors.Is(err, tidemill.ErrConflict) {
 			continue
 		} else if err != nil {
 			return err
@@ -285,7 +285,7 @@ func (t *topic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 
 func (t *topic) partition(p int) (*partition, error) {
 	parts := t.partitions()
-	if err := errors.Join(t.s.check(), source.CheckPartition(t.name, p, len(parts))); err != nil {
+	if err := errors.Join(t.s.checkOpen(), source.CheckPartition(t.name, p, len(parts))); err != nil {
 		return nil, err
 	}
 	return parts[p], nil
@@ -347,7 +347,7 @@ func (t *topic) Reader(ctx context.Context, p int, offset int64) (source.Reader,
 	if err := source.CheckOffset(t.name, p, offset, b.firstOffset, b.next); err != nil {
 		return nil, err
 	}
-	seq, err := part.find(ctx, b, offset)
+	seq, err := part.seqForOffset(ctx, b, offset)
 	if err != nil {
 		return nil, err
 	}

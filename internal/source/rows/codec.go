@@ -38,7 +38,7 @@ func AppendEncoded(dst []byte, rows arrow.RecordBatch, mem memory.Allocator) ([]
 type Decoder struct {
 	schema *arrow.Schema
 	mem    memory.Allocator
-	feed   *feed
+	feed   *singleMessageReader
 	r      *ipc.Reader
 }
 
@@ -54,7 +54,7 @@ func NewDecoder(schema *arrow.Schema, mem memory.Allocator) *Decoder {
 // afterwards; the caller releases it. Bytes that are not such a message, or do not fit the
 // schema, are tidemill.ErrCorrupt.
 func (d *Decoder) Decode(msg []byte) (rec arrow.RecordBatch, err error) {
-	m, err := parse(msg)
+	m, err := splitIPCMessage(msg)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", tidemill.ErrCorrupt, err)
 	}
@@ -67,7 +67,7 @@ func (d *Decoder) Decode(msg []byte) (rec arrow.RecordBatch, err error) {
 		}
 	}()
 	if d.r == nil {
-		d.feed = &feed{}
+		d.feed = &singleMessageReader{}
 		if err := d.feed.put(schemaMessage(d.schema, d.mem)); err != nil {
 			return nil, err
 		}
@@ -103,9 +103,9 @@ func (d *Decoder) Release() {
 	}
 }
 
-// parse splits an encapsulated message into metadata and body, and checks the lengths that the Arrow reader does not
+// splitIPCMessage splits an encapsulated message into metadata and body, and checks the lengths that the Arrow reader does not
 // validate.
-func parse(msg []byte) (*ipc.Message, error) {
+func splitIPCMessage(msg []byte) (*ipc.Message, error) {
 	if len(msg) < 16 || binary.LittleEndian.Uint32(msg) != 0xFFFFFFFF {
 		return nil, errors.New("not an Arrow message")
 	}
@@ -114,7 +114,7 @@ func parse(msg []byte) (*ipc.Message, error) {
 		return nil, fmt.Errorf("metadata of %d bytes in a message of %d", n, len(msg))
 	}
 	meta, body := msg[8:8+n], msg[8+n:]
-	kind, length, err := header(meta)
+	kind, length, err := parseMessageHeader(meta)
 	switch {
 	case err != nil:
 		return nil, err
@@ -146,10 +146,10 @@ func schemaMessage(schema *arrow.Schema, mem memory.Allocator) (*ipc.Message, er
 	return ipc.NewMessage(own, memory.NewBufferBytes(nil)), nil
 }
 
-// feed is an ipc.MessageReader that hands one message at a time to an ipc.Reader.
-type feed struct{ next, cur *ipc.Message }
+// singleMessageReader is an ipc.MessageReader that hands one message at a time to an ipc.Reader.
+type singleMessageReader struct{ next, cur *ipc.Message }
 
-func (f *feed) put(m *ipc.Message, err error) error {
+func (f *singleMessageReader) put(m *ipc.Message, err error) error {
 	if f.next != nil {
 		f.next.Release()
 	}
@@ -157,7 +157,7 @@ func (f *feed) put(m *ipc.Message, err error) error {
 	return err
 }
 
-func (f *feed) clear() {
+func (f *singleMessageReader) clear() {
 	for _, m := range []*ipc.Message{f.next, f.cur} {
 		if m != nil {
 			m.Release()
@@ -167,7 +167,7 @@ func (f *feed) clear() {
 }
 
 // Message implements ipc.MessageReader: the message is valid until the next call.
-func (f *feed) Message() (*ipc.Message, error) {
+func (f *singleMessageReader) Message() (*ipc.Message, error) {
 	if f.cur != nil {
 		f.cur.Release()
 	}
@@ -179,8 +179,8 @@ func (f *feed) Message() (*ipc.Message, error) {
 }
 
 // Retain and Release implement ipc.MessageReader; the Decoder owns the messages.
-func (f *feed) Retain()  {}
-func (f *feed) Release() {}
+func (f *singleMessageReader) Retain()  {}
+func (f *singleMessageReader) Release() {}
 
 // EncodeSchema returns schema as an encapsulated Arrow IPC schema message.
 func EncodeSchema(schema *arrow.Schema) ([]byte, error) {
@@ -204,7 +204,7 @@ func DecodeSchema(b []byte) (*arrow.Schema, error) {
 	}
 	// The message is handed over without a body: reading it from the stream would allocate
 	// whatever body length its metadata states.
-	f := &feed{}
+	f := &singleMessageReader{}
 	defer f.clear()
 	if err := f.put(ipc.NewMessage(memory.NewBufferBytes(bytes.Clone(meta)), memory.NewBufferBytes(nil)), nil); err != nil {
 		return nil, err

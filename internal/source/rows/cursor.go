@@ -36,9 +36,9 @@ type Cursor struct {
 	pos       int64
 	mem       memory.Allocator
 	cur       Piece // the piece being read; it may end before the cursor's position
-	fitter    *Fitter
+	fitter    *SchemaConverter
 	parts     []arrow.RecordBatch
-	stamps    stamps // records which pieces the rows of the last batch came from
+	stamps    stampTracker // records which pieces the rows of the last batch came from
 }
 
 // NewCursor returns a Cursor at offset pos. If mem is nil, arrays are allocated on the Go heap.
@@ -78,7 +78,7 @@ func (c *Cursor) Next(limit int, fetch func(pos int64) (Piece, bool), schema fun
 			if !ok {
 				break
 			}
-			c.drop()
+			c.releaseCurrent()
 			c.cur = p
 		}
 		n := min(want, c.cur.Next()-pos)
@@ -90,7 +90,7 @@ func (c *Cursor) Next(limit int, fetch func(pos int64) (Piece, bool), schema fun
 				break
 			}
 			c.pos = pos + n
-			return c.lost(tidemill.Range{First: first, Next: c.pos}, schema()), true, nil
+			return c.lostRowsBatch(tidemill.Range{First: first, Next: c.pos}, schema()), true, nil
 		}
 		if n == c.cur.Rows.NumRows() { // the batch takes the whole piece, so no slice is needed
 			c.cur.Rows.Retain()
@@ -107,7 +107,7 @@ func (c *Cursor) Next(limit int, fetch func(pos int64) (Piece, bool), schema fun
 	}
 	target := schema()
 	if c.fitter == nil || c.fitter.Schema() != target {
-		c.fitter = NewFitter(target, c.mem)
+		c.fitter = NewSchemaConverter(target, c.mem)
 	}
 	for i, p := range c.parts {
 		if p.Schema() == target {
@@ -126,7 +126,7 @@ func (c *Cursor) Next(limit int, fetch func(pos int64) (Piece, bool), schema fun
 	}
 	c.pos = pos
 	if c.Rest() == 0 {
-		c.drop()
+		c.releaseCurrent()
 	}
 	return tidemill.Batch{
 		Partition: c.partition,
@@ -136,9 +136,9 @@ func (c *Cursor) Next(limit int, fetch func(pos int64) (Piece, bool), schema fun
 	}, true, nil
 }
 
-// lost returns a batch that lists the offsets in rng as bad records. The cursor's current Piece must stand for rows
+// lostRowsBatch returns a batch that lists the offsets in rng as bad records. The cursor's current Piece must stand for rows
 // that the log has lost.
-func (c *Cursor) lost(rng tidemill.Range, schema *arrow.Schema) tidemill.Batch {
+func (c *Cursor) lostRowsBatch(rng tidemill.Range, schema *arrow.Schema) tidemill.Batch {
 	none := array.NewRecordBuilder(memory.DefaultAllocator, schema)
 	defer none.Release()
 	b := tidemill.Batch{Partition: c.partition, Range: rng, Rows: none.NewRecordBatch(), Offsets: []int64{}, Appended: c.cur.Appended}
@@ -148,7 +148,7 @@ func (c *Cursor) lost(rng tidemill.Range, schema *arrow.Schema) tidemill.Batch {
 	return b
 }
 
-func (c *Cursor) drop() {
+func (c *Cursor) releaseCurrent() {
 	if c.cur.Rows != nil {
 		c.cur.Rows.Release()
 	}
@@ -156,4 +156,4 @@ func (c *Cursor) drop() {
 }
 
 // Close releases the current piece.
-func (c *Cursor) Close() { c.drop() }
+func (c *Cursor) Close() { c.releaseCurrent() }

@@ -38,7 +38,7 @@ func VerifyFooter(r io.ReaderAt, size int64) (err error) {
 	t := flatbuffers.Table{Bytes: footer, Pos: flatbuffers.GetUOffsetT(footer)}
 	v := verifier{}
 	for _, slot := range []flatbuffers.VOffsetT{slotDictionaries, slotBatches} {
-		at, blocks, err := v.list(t, slot, blockBytes)
+		at, blocks, err := v.vectorAt(t, slot, blockBytes)
 		if err != nil {
 			return err
 		}

@@ -39,21 +39,21 @@ func TestGatherEqualsConcatAndTake(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		from := rapid.Permutation(batches).Draw(t, "batches")
 		var (
-			every  []Ref
+			every  []RowRef
 			fitted []arrow.RecordBatch
 		)
 		for k, rec := range from {
-			fit, err := NewFitter(newer, nil).Fit(rec)
+			fit, err := NewSchemaConverter(newer, nil).Fit(rec)
 			if err != nil {
 				t.Fatal(err)
 			}
 			fitted = append(fitted, fit)
 			for i := range rec.NumRows() {
-				every = append(every, Ref{int32(k), int32(i)})
+				every = append(every, RowRef{int32(k), int32(i)})
 			}
 		}
 		index := rapid.SliceOfN(rapid.IntRange(0, len(every)-1), 0, 40).Draw(t, "rows")
-		var refs []Ref
+		var refs []RowRef
 		for _, i := range index {
 			refs = append(refs, every[i])
 		}
@@ -90,7 +90,7 @@ func TestGatherLargeTextsAndUnreadColumns(t *testing.T) {
 	rec := parse(`[{"large":"a","unread":["x"],"required":1},{"unread":[],"required":2},{"large":"","required":3},{"large":"long text","unread":["y"],"required":4}]`)
 	want := parse(`[{"large":"long text","required":4},{"large":"a","required":1},{"required":2},{"large":"","required":3}]`)
 	for _, mem := range []memory.Allocator{nil, Reused, Reused} { // the second use of the pool gets memory that is not cleared
-		got, err := GatherColumns([]arrow.RecordBatch{rec, rec.NewSlice(1, 4)}, []Ref{{1, 2}, {0, 0}, {1, 0}, {0, 2}}, Columns{Unread: map[string]bool{"unread": true, "required": true}}, mem)
+		got, err := GatherColumns([]arrow.RecordBatch{rec, rec.NewSlice(1, 4)}, []RowRef{{1, 2}, {0, 0}, {1, 0}, {0, 2}}, Columns{Unread: map[string]bool{"unread": true, "required": true}}, mem)
 		if err != nil || !array.RecordEqual(got, want) || Validate(got) != nil {
 			t.Fatalf("got %v, want %v: %v", got, want, err)
 		}

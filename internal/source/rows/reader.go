@@ -52,7 +52,7 @@ func newStreamReader(r io.Reader, maxBytes int64, mem memory.Allocator, foreign 
 			err = fmt.Errorf("malformed Arrow data: %v", p)
 		}
 	}()
-	if s.reader, err = ipc.NewReaderFromMessageReader((*messages)(s), ipc.WithAllocator(mem)); err != nil {
+	if s.reader, err = ipc.NewReaderFromMessageReader((*messageReader)(s), ipc.WithAllocator(mem)); err != nil {
 		return nil, err
 	}
 	if _, err := Check(s.reader.Schema()); err != nil && !foreign {
@@ -99,19 +99,19 @@ func (s *StreamReader) Close() error {
 	return nil
 }
 
-// messages adapts a StreamReader to ipc.MessageReader.
-type messages StreamReader
+// messageReader adapts a StreamReader to ipc.MessageReader.
+type messageReader StreamReader
 
-func (m *messages) Retain()  {}
-func (m *messages) Release() {}
+func (m *messageReader) Retain()  {}
+func (m *messageReader) Release() {}
 
 // Message implements ipc.MessageReader: the message is valid until the next call.
-func (m *messages) Message() (*ipc.Message, error) {
+func (m *messageReader) Message() (*ipc.Message, error) {
 	if m.cur != nil {
 		m.cur.Release()
 		m.cur = nil
 	}
-	n, err := m.length()
+	n, err := m.readMetadataLength()
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (m *messages) Message() (*ipc.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	kind, length, err := header(meta)
+	kind, length, err := parseMessageHeader(meta)
 	if err != nil {
 		return nil, err
 	}
@@ -147,8 +147,8 @@ func (m *messages) Message() (*ipc.Message, error) {
 	return m.cur, nil
 }
 
-// length reads the length of the next message's metadata. It returns io.EOF at the end of the stream.
-func (m *messages) length() (int64, error) {
+// readMetadataLength reads the length of the next message's metadata. It returns io.EOF at the end of the stream.
+func (m *messageReader) readMetadataLength() (int64, error) {
 	var b [4]byte
 	if _, err := io.ReadFull(m.r, b[:]); err != nil {
 		if errors.Is(err, io.ErrUnexpectedEOF) || m.file && errors.Is(err, io.EOF) {
@@ -170,7 +170,7 @@ func (m *messages) length() (int64, error) {
 }
 
 // atEnd returns io.EOF after the last message. For a file, it first checks that the file ends with the magic.
-func (m *messages) atEnd() error {
+func (m *messageReader) atEnd() error {
 	if !m.file {
 		return io.EOF
 	}
@@ -193,7 +193,7 @@ func (m *messages) atEnd() error {
 }
 
 // bytes reads n bytes. For large n the buffer grows as data arrives, so a false length cannot force a large allocation.
-func (m *messages) bytes(n int64) ([]byte, error) {
+func (m *messageReader) bytes(n int64) ([]byte, error) {
 	if n > m.maxBytes {
 		return nil, fmt.Errorf("a message of more than %d bytes", m.maxBytes)
 	}

@@ -33,7 +33,7 @@ func Check(schema *arrow.Schema) (*arrow.Schema, error) {
 			return nil, tidemill.Invalid("column %q appears twice", "rename one", f.Name)
 		}
 		seen[f.Name] = true
-		if t := unsupported(f.Type, 0); t != nil {
+		if t := firstUnsupportedType(f.Type, 0); t != nil {
 			return nil, tidemill.Invalid("column %q has type %s, which topics do not support", "cast it to a plain type, such as utf8", f.Name, t)
 		}
 		fields[i] = arrow.Field{Name: f.Name, Type: f.Type, Nullable: f.Nullable, Metadata: zone.Keep(f)}
@@ -44,8 +44,8 @@ func Check(schema *arrow.Schema) (*arrow.Schema, error) {
 // maxDepth is the maximum nesting depth of lists and structs.
 const maxDepth = 16
 
-// unsupported returns the first type within t that topics do not support, or nil.
-func unsupported(t arrow.DataType, depth int) arrow.DataType {
+// firstUnsupportedType returns the first type within t that topics do not support, or nil.
+func firstUnsupportedType(t arrow.DataType, depth int) arrow.DataType {
 	if t == nil {
 		return arrow.Null
 	}
@@ -56,20 +56,20 @@ func unsupported(t arrow.DataType, depth int) arrow.DataType {
 	case *arrow.BooleanType, *arrow.BinaryType, *arrow.LargeBinaryType, *arrow.StringType, *arrow.LargeStringType:
 		return nil
 	case *arrow.ListType:
-		return unsupported(t.Elem(), depth+1)
+		return firstUnsupportedType(t.Elem(), depth+1)
 	case *arrow.LargeListType:
-		return unsupported(t.Elem(), depth+1)
+		return firstUnsupportedType(t.Elem(), depth+1)
 	case *arrow.FixedSizeListType:
 		if t.Len() == 0 {
 			return t
 		}
-		return unsupported(t.Elem(), depth+1)
+		return firstUnsupportedType(t.Elem(), depth+1)
 	case *arrow.StructType:
 		if t.NumFields() == 0 {
 			return t
 		}
 		for _, f := range t.Fields() {
-			if u := unsupported(f.Type, depth+1); u != nil {
+			if u := firstUnsupportedType(f.Type, depth+1); u != nil {
 				return u
 			}
 		}
@@ -110,10 +110,10 @@ func Same(a, b *arrow.Schema) bool {
 	return true
 }
 
-// Compatible returns nil if rows with schema may be appended to a topic whose schema is topic. Each column must exist
+// CheckCompatible returns nil if rows with schema may be appended to a topic whose schema is topic. Each column must exist
 // in the topic with the same or a wider type, and omitted columns must be nullable.
-func Compatible(topic, schema *arrow.Schema) error {
-	_, err := match(topic, schema)
+func CheckCompatible(topic, schema *arrow.Schema) error {
+	_, err := matchColumns(topic, schema)
 	return err
 }
 
@@ -144,7 +144,7 @@ func Evolve(topic, want *arrow.Schema) (*arrow.Schema, error) {
 		}
 		switch {
 		case arrow.TypeEqual(t.Type, w.Type):
-		case Widens(t.Type, w.Type):
+		case CanWiden(t.Type, w.Type):
 			fields[i].Type, wider = w.Type, true
 		default:
 			return nil, typeError(w.Name, t.Type, w.Type)
@@ -163,8 +163,8 @@ func typeError(column string, topic, got arrow.DataType) error {
 	return tidemill.Invalid("column %q is %s in the topic and %s here", "cast it, or use another column name", column, topic, got)
 }
 
-// match returns, for each column of topic, its index in schema or -1.
-func match(topic, schema *arrow.Schema) ([]int, error) {
+// matchColumns returns, for each column of topic, its index in schema or -1.
+func matchColumns(topic, schema *arrow.Schema) ([]int, error) {
 	for _, f := range schema.Fields() {
 		at := topic.FieldIndices(f.Name)
 		if len(at) == 0 {
@@ -178,7 +178,7 @@ func match(topic, schema *arrow.Schema) ([]int, error) {
 			}
 			return nil, tidemill.Invalid("the topic has no column %q", remedy, f.Name)
 		}
-		if t := topic.Field(at[0]); !arrow.TypeEqual(t.Type, f.Type) && !Widens(f.Type, t.Type) {
+		if t := topic.Field(at[0]); !arrow.TypeEqual(t.Type, f.Type) && !CanWiden(f.Type, t.Type) {
 			return nil, typeError(f.Name, t.Type, f.Type)
 		}
 	}

@@ -6,10 +6,10 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// stamps records which appends (Piece values) the rows of a batch came from, so that each row's source.Stamp can be
+// stampTracker records which appends (Piece values) the rows of a batch came from, so that each row's source.WriteStamp can be
 // computed. An append's source.Write is decoded only when AppendStamps is called.
-type stamps struct {
-	spans []span
+type stampTracker struct {
+	spans []appendedRange
 
 	// decoded caches the most recently decoded Write, because many small batches may come from one piece. decodedNext
 	// is the offset at which that piece ends, or 0 if nothing has been decoded yet.
@@ -17,27 +17,27 @@ type stamps struct {
 	decodedNext int64
 }
 
-// span identifies a range of rows, [from, to), within one piece. The piece holds the offsets [first, next).
-type span struct {
+// appendedRange identifies a range of rows, [from, to), within one piece. The piece holds the offsets [first, next).
+type appendedRange struct {
 	first, next int64
 	from, to    int64
 	appended    time.Time
 	write       string
 }
 
-func (s *stamps) reset() {
+func (s *stampTracker) reset() {
 	clear(s.spans)
 	s.spans = s.spans[:0]
 }
 
 // add records that the batch continues with the n rows of p from offset pos on.
-func (s *stamps) add(p Piece, pos, n int64) {
+func (s *stampTracker) add(p Piece, pos, n int64) {
 	from := pos - p.First
-	s.spans = append(s.spans, span{first: p.First, next: p.Next(), from: from, to: from + n, appended: p.Appended, write: p.Write})
+	s.spans = append(s.spans, appendedRange{first: p.First, next: p.Next(), from: from, to: from + n, appended: p.Appended, write: p.Write})
 }
 
 // AppendStamps appends one stamp for each row of the batch that Next returned last.
-func (c *Cursor) AppendStamps(dst []source.Stamp) []source.Stamp {
+func (c *Cursor) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
 	s := &c.stamps
 	for _, sp := range s.spans {
 		if s.decodedNext != sp.next {
@@ -45,11 +45,11 @@ func (c *Cursor) AppendStamps(dst []source.Stamp) []source.Stamp {
 		}
 		if w := s.decoded; w.Of > 0 {
 			for _, index := range w.Index[sp.from:sp.to] {
-				dst = append(dst, source.Stamp{Time: w.Time, Index: index, Of: w.Of})
+				dst = append(dst, source.WriteStamp{Time: w.Time, Index: index, Of: w.Of})
 			}
 			continue
 		}
-		stamp := source.Stamp{Time: UnixNano(sp.appended), Of: source.AppendTime}
+		stamp := source.WriteStamp{Time: UnixNano(sp.appended), Of: source.AppendTime}
 		for range sp.to - sp.from {
 			dst = append(dst, stamp)
 		}

@@ -11,7 +11,7 @@ func Take(rows arrow.RecordBatch, idx []int, mem memory.Allocator) (arrow.Record
 	if len(idx) > 0 && idx[len(idx)-1]-idx[0] == len(idx)-1 && contiguous(idx) {
 		return rows.NewSlice(int64(idx[0]), int64(idx[0]+len(idx))), nil
 	}
-	refs := make([]Ref, len(idx))
+	refs := make([]RowRef, len(idx))
 	for k, i := range idx {
 		refs[k].Row = int32(i)
 	}

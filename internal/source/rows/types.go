@@ -6,8 +6,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// named lists the type names that users write in schema files and specs, with their Arrow types.
-func named() []struct {
+// namedTypes lists the type names that users write in schema files and specs, with their Arrow types.
+func namedTypes() []struct {
 	name string
 	t    arrow.DataType
 } {
@@ -28,7 +28,7 @@ func named() []struct {
 // TypeNames lists the names that TypeOf accepts.
 func TypeNames() []string {
 	var names []string
-	for _, k := range named() {
+	for _, k := range namedTypes() {
 		names = append(names, k.name)
 	}
 	return names
@@ -37,7 +37,7 @@ func TypeNames() []string {
 // TypeOf returns the Arrow type for a user-facing type name, or nil if the name is unknown. "timestamp" means
 // microseconds in UTC.
 func TypeOf(name string) arrow.DataType {
-	for _, k := range named() {
+	for _, k := range namedTypes() {
 		if k.name == name {
 			return k.t
 		}
@@ -48,7 +48,7 @@ func TypeOf(name string) arrow.DataType {
 // TypeName returns the user-facing name of t. Timestamps of any unit are "timestamp". Other types that TypeOf does not
 // support get their Arrow name.
 func TypeName(t arrow.DataType) string {
-	for _, k := range named() {
+	for _, k := range namedTypes() {
 		if arrow.TypeEqual(k.t, t) {
 			return k.name
 		}
@@ -80,7 +80,7 @@ func RecordTypeOf(name string) arrow.DataType {
 	return TypeOf(name)
 }
 
-// UnitOf returns the duration of a named Unix time unit: days, s, ms, us or ns. It returns 0 for any other name.
-func UnitOf(name string) time.Duration {
+// UnixTimeUnit returns the duration of a named Unix time unit: days, s, ms, us or ns. It returns 0 for any other name.
+func UnixTimeUnit(name string) time.Duration {
 	return map[string]time.Duration{"days": 24 * time.Hour, "s": time.Second, "ms": time.Millisecond, "us": time.Microsecond, "ns": time.Nanosecond}[name]
 }

@@ -62,14 +62,14 @@ func validateArray(a arrow.Array, depth int) error {
 			return err
 		}
 		if a.Len() > 0 {
-			return ascending(arrow.Int32Traits.CastFromBytes(d.Buffers()[1].Bytes())[d.Offset() : d.Offset()+d.Len()+1])
+			return checkOffsetsAscending(arrow.Int32Traits.CastFromBytes(d.Buffers()[1].Bytes())[d.Offset() : d.Offset()+d.Len()+1])
 		}
 	case *array.LargeString:
 		if err := a.Validate(); err != nil {
 			return err
 		}
 		if a.Len() > 0 {
-			return ascending(arrow.Int64Traits.CastFromBytes(d.Buffers()[1].Bytes())[d.Offset() : d.Offset()+d.Len()+1])
+			return checkOffsetsAscending(arrow.Int64Traits.CastFromBytes(d.Buffers()[1].Bytes())[d.Offset() : d.Offset()+d.Len()+1])
 		}
 	case interface{ ValidateFull() error }:
 		if err := a.ValidateFull(); err != nil {
@@ -98,9 +98,9 @@ func validateArray(a arrow.Array, depth int) error {
 	return nil
 }
 
-// ascending checks that offsets are non-negative and never decrease. The caller has checked that the last offset lies
+// checkOffsetsAscending checks that offsets are non-negative and never decrease. The caller has checked that the last offset lies
 // within the data buffer.
-func ascending[T int32 | int64](offsets []T) error {
+func checkOffsetsAscending[T int32 | int64](offsets []T) error {
 	if offsets[0] < 0 {
 		return fmt.Errorf("an offset is %d", offsets[0])
 	}

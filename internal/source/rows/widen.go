@@ -6,10 +6,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// Widens reports whether a column of the first type may be converted to the second type without changing the meaning of
+// CanWiden reports whether a column of the first type may be converted to the second type without changing the meaning of
 // its values. Integers and float32 widen to float64, small integers to int64, and dates to timestamps. Integers beyond
 // 2⁵³ lose digits as float64, so the caller must check the column's values.
-func Widens(from, to arrow.DataType) bool {
+func CanWiden(from, to arrow.DataType) bool {
 	switch to.ID() {
 	case arrow.FLOAT64:
 		return arrow.IsInteger(from.ID()) || from.ID() == arrow.FLOAT32
@@ -21,8 +21,8 @@ func Widens(from, to arrow.DataType) bool {
 	return false
 }
 
-// widened returns a copy of the array converted to the wider type to. The caller releases it.
-func widened(a arrow.Array, to arrow.DataType, mem memory.Allocator) arrow.Array {
+// widenArray returns a copy of the array converted to the wider type to. The caller releases it.
+func widenArray(a arrow.Array, to arrow.DataType, mem memory.Allocator) arrow.Array {
 	n := a.Len()
 	b := array.NewBuilder(mem, to)
 	defer b.Release()

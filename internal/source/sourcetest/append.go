@@ -16,9 +16,9 @@ import (
 
 func testCreate(e *env) {
 	_, err := e.s.Open(e.ctx, "clicks")
-	e.is(err, tidemill.ErrNotFound)
+	e.assertErrorIs(err, tidemill.ErrNotFound)
 	_, err = e.s.Create(e.ctx, "clicks", 0, nil)
-	e.is(err, tidemill.ErrNotFound)
+	e.assertErrorIs(err, tidemill.ErrNotFound)
 	t, err := e.s.Create(e.ctx, "clicks", 3, baseSchema)
 	e.must(err)
 	in, err := t.Info(e.ctx)
@@ -37,7 +37,7 @@ func testCreate(e *env) {
 	e.must(err)
 	e.topic("a.b-c_D9", 1)
 	_, err = e.s.Open(e.ctx, "clcks")
-	e.is(err, tidemill.ErrNotFound)
+	e.assertErrorIs(err, tidemill.ErrNotFound)
 	if !strings.Contains(err.Error(), `"clicks"`) {
 		e.Fatalf("the nearest name is not offered: %v", err)
 	}
@@ -47,9 +47,9 @@ func testCreate(e *env) {
 		e.Fatalf("topics %v", names)
 	}
 	e.must(e.s.Delete(e.ctx, "clicks"))
-	e.is(e.s.Delete(e.ctx, "clicks"), tidemill.ErrNotFound)
+	e.assertErrorIs(e.s.Delete(e.ctx, "clicks"), tidemill.ErrNotFound)
 	_, err = e.s.Open(e.ctx, "clicks")
-	e.is(err, tidemill.ErrNotFound)
+	e.assertErrorIs(err, tidemill.ErrNotFound)
 	again := e.topic("clicks", 1)
 	in2, err := again.Info(e.ctx)
 	e.must(err)
@@ -61,11 +61,11 @@ func testCreate(e *env) {
 func testRefusals(e *env) {
 	for _, name := range []string{"", ".", "..", "a/b", "a b", "ü", "a*", "a>", strings.Repeat("x", 250)} {
 		_, err := e.s.Create(e.ctx, name, 1, baseSchema)
-		e.is(err, tidemill.ErrInvalid)
+		e.assertErrorIs(err, tidemill.ErrInvalid)
 	}
 	for _, n := range []int{-1, source.MaxPartitions + 1} {
 		_, err := e.s.Create(e.ctx, "t", n, baseSchema)
-		e.is(err, tidemill.ErrInvalid)
+		e.assertErrorIs(err, tidemill.ErrInvalid)
 	}
 	dict := &arrow.DictionaryType{IndexType: arrow.PrimitiveTypes.Int32, ValueType: arrow.BinaryTypes.String}
 	for _, fields := range [][]arrow.Field{
@@ -76,33 +76,33 @@ func testRefusals(e *env) {
 		{{Name: "n", Type: arrow.Null}},
 	} {
 		_, err := e.s.Create(e.ctx, "t", 1, arrow.NewSchema(fields, nil))
-		e.is(err, tidemill.ErrInvalid)
+		e.assertErrorIs(err, tidemill.ErrInvalid)
 	}
 	t := e.topic("t", 2)
 	_, err := e.s.Create(e.ctx, "t", 5, baseSchema)
-	e.is(err, tidemill.ErrInvalid)
+	e.assertErrorIs(err, tidemill.ErrInvalid)
 	other := arrow.NewSchema([]arrow.Field{{Name: "id", Type: arrow.BinaryTypes.String}}, nil)
 	_, err = e.s.Create(e.ctx, "t", 2, other)
-	e.is(err, tidemill.ErrInvalid)
+	e.assertErrorIs(err, tidemill.ErrInvalid)
 	if !strings.Contains(err.Error(), `"id"`) {
 		e.Fatalf("the column is not named: %v", err)
 	}
-	rec := e.rows(baseSchema, 0, 2, 0)
+	rec := e.makeRows(baseSchema, 0, 2, 0)
 	defer rec.Release()
 	for _, p := range []int{-1, 2} {
 		_, err = t.Append(e.ctx, p, rec, "")
-		e.is(err, tidemill.ErrInvalid)
+		e.assertErrorIs(err, tidemill.ErrInvalid)
 		_, err = t.Reader(e.ctx, p, 0)
-		e.is(err, tidemill.ErrInvalid)
+		e.assertErrorIs(err, tidemill.ErrInvalid)
 	}
 	for _, key := range []string{"nokey", "k/", "k/x", "k/-1", "k/01", "k/+1", "k/99999999999999999999", strings.Repeat("k", source.MaxKeyLength) + "/1"} {
 		_, err = t.Append(e.ctx, 0, rec, key)
-		e.is(err, tidemill.ErrInvalid)
+		e.assertErrorIs(err, tidemill.ErrInvalid)
 	}
-	wide := e.rows(wideSchema, 0, 2, 0)
+	wide := e.makeRows(wideSchema, 0, 2, 0)
 	defer wide.Release()
 	_, err = t.Append(e.ctx, 0, wide, "")
-	e.is(err, tidemill.ErrInvalid)
+	e.assertErrorIs(err, tidemill.ErrInvalid)
 	if !strings.Contains(err.Error(), `"extra"`) {
 		e.Fatalf("the column is not named: %v", err)
 	}
@@ -113,13 +113,13 @@ func testRefusals(e *env) {
 	b.Release()
 	_, err = t.Append(e.ctx, 0, null, "")
 	null.Release()
-	e.is(err, tidemill.ErrInvalid)
+	e.assertErrorIs(err, tidemill.ErrInvalid)
 	for _, off := range []int64{-1, 1} {
 		_, err = t.Reader(e.ctx, 0, off)
-		e.is(err, tidemill.ErrInvalid)
+		e.assertErrorIs(err, tidemill.ErrInvalid)
 	}
-	e.is(t.Retain(e.ctx, "job", tidemill.Cut{0, 0, 0}), tidemill.ErrInvalid)
-	e.is(t.Retain(e.ctx, "a/b", tidemill.Cut{0, 0}), tidemill.ErrInvalid)
+	e.assertErrorIs(t.Retain(e.ctx, "job", tidemill.Cut{0, 0, 0}), tidemill.ErrInvalid)
+	e.assertErrorIs(t.Retain(e.ctx, "a/b", tidemill.Cut{0, 0}), tidemill.ErrInvalid)
 	in, err := t.Info(e.ctx)
 	e.must(err)
 	if in.Next.Rows() != 0 {
@@ -135,7 +135,7 @@ func testAppendRead(e *env) {
 	if r := e.append(t, 1, 10, 5, ""); r != (tidemill.Range{First: 10, Next: 15}) {
 		e.Fatalf("second append at %v", r)
 	}
-	empty := e.rows(baseSchema, 0, 0, 0)
+	empty := e.makeRows(baseSchema, 0, 0, 0)
 	r, err := t.Append(e.ctx, 1, empty, "")
 	empty.Release()
 	e.must(err)
@@ -143,7 +143,7 @@ func testAppendRead(e *env) {
 		e.Fatalf("no rows appended at %v", r)
 	}
 	// Append a slice of a batch, and then a batch with reordered columns and without its nullable ones.
-	rec := e.rows(baseSchema, 10, 20, 0)
+	rec := e.makeRows(baseSchema, 10, 20, 0)
 	part := rec.NewSlice(5, 8)
 	_, err = t.Append(e.ctx, 1, part, "")
 	e.must(err)
@@ -154,7 +154,7 @@ func testAppendRead(e *env) {
 	e.must(err)
 	few.Release()
 	rec.Release()
-	e.ascending(e.read(e.reader(t, 1, 0), 18, 4), 0)
+	e.assertConsecutive(e.readIDs(e.reader(t, 1, 0), 18, 4), 0)
 	b, err := e.reader(t, 0, 0).Next(e.ctx, 100)
 	e.must(err)
 	if !b.Rows.Schema().Equal(baseSchema) || b.Rows.Column(1).NullN() != 20 || b.Rows.Column(0).(*array.Int64).Value(19) != 29 {
@@ -188,7 +188,7 @@ func testConcurrent(e *env) {
 			defer wg.Done()
 			for k := range appends {
 				first := int64(i*1_000_000 + k*100)
-				rec := e.rows(baseSchema, first, 1+(i+k)%5, 0)
+				rec := e.makeRows(baseSchema, first, 1+(i+k)%5, 0)
 				r, err := topics[i].Append(e.ctx, 0, rec, fmt.Sprintf("p%d/%d", i, k))
 				rec.Release()
 				if err != nil {
@@ -212,9 +212,9 @@ func testConcurrent(e *env) {
 		}
 		next = g.r.Next
 	}
-	ids := e.read(e.reader(topics[0], 0, 0), int(next), 64)
+	ids := e.readIDs(e.reader(topics[0], 0, 0), int(next), 64)
 	for _, g := range flat {
-		e.ascending(ids[g.r.First:g.r.Next], g.first)
+		e.assertConsecutive(ids[g.r.First:g.r.Next], g.first)
 	}
 }
 
@@ -238,10 +238,10 @@ func testKeys(e *env) {
 		}
 	}
 	for _, key := range []string{"job/1/9", "job/1/15", "job/1/0"} {
-		rec := e.rows(baseSchema, 0, 1, 0)
+		rec := e.makeRows(baseSchema, 0, 1, 0)
 		_, err := t.Append(e.ctx, 0, rec, key)
 		rec.Release()
-		e.is(err, tidemill.ErrInvalid)
+		e.assertErrorIs(err, tidemill.ErrInvalid)
 	}
 	last, err = t.LastKey(e.ctx, 0, "job/1")
 	e.must(err)

@@ -17,10 +17,10 @@ func testFollow(e *env) {
 	t := e.topic("t", 2)
 	conflict := func(p int, key string) {
 		e.Helper()
-		rec := e.rows(baseSchema, 900, 2, 0)
+		rec := e.makeRows(baseSchema, 900, 2, 0)
 		defer rec.Release()
 		r, err := t.Append(e.ctx, p, rec, key)
-		e.is(err, tidemill.ErrConflict)
+		e.assertErrorIs(err, tidemill.ErrConflict)
 		if r != (tidemill.Range{}) {
 			e.Fatalf("refused, and appended at %v", r)
 		}
@@ -53,12 +53,12 @@ func testFollow(e *env) {
 		e.Fatalf("last key %q", last)
 	}
 	for _, key := range []string{"in/9..9", "in/12..11", "in/..11", "in/9..", "in/09..11", "in/-1..11", "9..11", "in/9..10..11", strings.Repeat("k", source.MaxKeyLength) + "/0..1"} {
-		rec := e.rows(baseSchema, 0, 1, 0)
+		rec := e.makeRows(baseSchema, 0, 1, 0)
 		_, err := t.Append(e.ctx, 0, rec, key)
 		rec.Release()
-		e.is(err, tidemill.ErrInvalid)
+		e.assertErrorIs(err, tidemill.ErrInvalid)
 	}
-	e.ascending(e.read(e.reader(t, 0, 0), 10, 4), 0)
+	e.assertConsecutive(e.readIDs(e.reader(t, 0, 0), 10, 4), 0)
 }
 
 // testOverlap has several producers append the same input concurrently, with different batch sizes. After a conflict, a
@@ -75,7 +75,7 @@ func testOverlap(e *env) {
 		at := int64(0)
 		for at < rows {
 			k := source.Key{Prefix: "in", Number: min(rows, at-at%batch+batch), After: at}
-			rec := e.rows(baseSchema, at, int(k.Number-at), 0)
+			rec := e.makeRows(baseSchema, at, int(k.Number-at), 0)
 			_, err := t.Append(e.ctx, 0, rec, k.String())
 			rec.Release()
 			if err == nil {
@@ -109,5 +109,5 @@ func testOverlap(e *env) {
 	if !slices.Equal(in.Next, tidemill.Cut{rows}) {
 		e.Fatalf("the log ends at %v after %d rows", in.Next, rows)
 	}
-	e.ascending(e.read(e.reader(topics[0], 0, 0), rows, 16), 0)
+	e.assertConsecutive(e.readIDs(e.reader(topics[0], 0, 0), rows, 16), 0)
 }

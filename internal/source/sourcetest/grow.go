@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// grow adds partitions, or skips the test for a driver whose topics cannot grow.
-func (e *env) grow(t source.Topic, n int) {
+// growOrSkip adds partitions, or skips the test for a driver whose topics cannot grow.
+func (e *env) growOrSkip(t source.Topic, n int) {
 	e.Helper()
 	err := t.Grow(e.ctx, n)
 	if errors.Is(err, tidemill.ErrDenied) {
@@ -34,9 +34,9 @@ func testGrow(e *env) {
 	e.must(err)
 	r := e.reader(t, 1, 0)
 
-	e.grow(t, 2) // growing to the current number of partitions has no effect
+	e.growOrSkip(t, 2) // growing to the current number of partitions has no effect
 	for _, n := range []int{-1, 1, source.MaxPartitions + 1} {
-		e.is(t.Grow(e.ctx, n), tidemill.ErrInvalid)
+		e.assertErrorIs(t.Grow(e.ctx, n), tidemill.ErrInvalid)
 	}
 	in, err := t.Info(e.ctx)
 	e.must(err)
@@ -55,15 +55,15 @@ func testGrow(e *env) {
 			e.Fatalf("after growing: %+v", in)
 		}
 	}
-	e.is(t.Grow(e.ctx, 4), tidemill.ErrInvalid)
+	e.assertErrorIs(t.Grow(e.ctx, 4), tidemill.ErrInvalid)
 	_, err = e.s.Create(e.ctx, "t", 5, baseSchema)
 	e.must(err)
 	_, err = e.s.Create(e.ctx, "t", 2, baseSchema)
-	e.is(err, tidemill.ErrInvalid)
+	e.assertErrorIs(err, tidemill.ErrInvalid)
 
 	// Existing rows and keys are preserved, and open readers continue.
 	e.append(t, 1, 103, 2, "p/5")
-	e.ascending(e.read(r, 5, 2), 100)
+	e.assertConsecutive(e.readIDs(r, 5, 2), 100)
 	if got := e.append(t, 0, 50, 4, "p/4"); got != (tidemill.Range{First: 0, Next: 4}) {
 		e.Fatalf("a key from before: %v", got)
 	}
@@ -72,7 +72,7 @@ func testGrow(e *env) {
 		if got := e.append(t, p, int64(1000*p), 3, "p/3"); got != (tidemill.Range{First: 0, Next: 3}) {
 			e.Fatalf("partition %d: appended at %v", p, got)
 		}
-		e.ascending(e.read(e.reader(other, p, 0), 3, 2), int64(1000*p))
+		e.assertConsecutive(e.readIDs(e.reader(other, p, 0), 3, 2), int64(1000*p))
 	}
 	if off, err := t.OffsetAt(e.ctx, 4, time.Time{}); err != nil || off != 0 {
 		e.Fatalf("offset %d %v", off, err)
@@ -80,7 +80,7 @@ func testGrow(e *env) {
 	// Retain accepts a cut with either the old or the new number of partitions.
 	e.must(t.Retain(e.ctx, "job", tidemill.Cut{4, 4}))
 	e.must(t.Retain(e.ctx, "job", tidemill.Cut{4, 4, 1, 1, 1}))
-	e.is(t.Retain(e.ctx, "job", tidemill.Cut{0, 0, 0, 0, 0, 0}), tidemill.ErrInvalid)
+	e.assertErrorIs(t.Retain(e.ctx, "job", tidemill.Cut{0, 0, 0, 0, 0, 0}), tidemill.ErrInvalid)
 
 	// Growing the topic does not disturb a reader that waits at the end of a partition.
 	tail := e.reader(t, 2, 3)
@@ -103,7 +103,7 @@ func testGrow(e *env) {
 func testReopenGrown(e *env, reopen func(*testing.T, source.Stream, memory.Allocator) source.Stream) {
 	t := e.topic("keep", 1)
 	e.append(t, 0, 0, 4, "p/4")
-	e.grow(t, 3)
+	e.growOrSkip(t, 3)
 	e.append(t, 2, 10, 4, "p/4")
 	e.s = reopen(e.T, e.s, e.mem)
 	t, err := e.s.Open(e.ctx, "keep")
@@ -113,7 +113,7 @@ func testReopenGrown(e *env, reopen func(*testing.T, source.Stream, memory.Alloc
 	if in.Partitions != 3 || !slices.Equal(in.Former, []int{1}) || !slices.Equal(in.Next, tidemill.Cut{4, 0, 4}) {
 		e.Fatalf("after reopening: %+v", in)
 	}
-	e.ascending(e.read(e.reader(t, 2, 0), 4, 4), 10)
+	e.assertConsecutive(e.readIDs(e.reader(t, 2, 0), 4, 4), 10)
 	if got := e.append(t, 2, 20, 1, "p/4"); got != (tidemill.Range{First: 0, Next: 4}) {
 		e.Fatalf("a key from before the restart: %v", got)
 	}

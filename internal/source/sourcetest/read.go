@@ -86,7 +86,7 @@ func testCutAnywhere(e *env) {
 			ids = append(ids, e.verify(b.Rows)...)
 			b.Rows.Release()
 		}
-		e.ascending(ids, int64(start))
+		e.assertConsecutive(ids, int64(start))
 	})
 }
 
@@ -102,7 +102,7 @@ func testAnyOffset(e *env) {
 		if r.Position() != off {
 			e.Fatalf("position %d at offset %d", r.Position(), off)
 		}
-		e.ascending(e.read(r, 1, 1), off)
+		e.assertConsecutive(e.readIDs(r, 1, 1), off)
 		e.must(r.Close())
 	}
 }
@@ -112,7 +112,7 @@ func testEvolve(e *env) {
 	e.append(t, 0, 0, 3, "")
 	refuse := func(fields ...arrow.Field) {
 		e.Helper()
-		e.is(t.Evolve(e.ctx, arrow.NewSchema(fields, nil)), tidemill.ErrInvalid)
+		e.assertErrorIs(t.Evolve(e.ctx, arrow.NewSchema(fields, nil)), tidemill.ErrInvalid)
 	}
 	f := baseSchema.Fields()
 	extra := wideSchema.Field(5)
@@ -133,7 +133,7 @@ func testEvolve(e *env) {
 		e.Fatalf("schema %v", in.Schema)
 	}
 	e.append(t, 0, 3, 2, "") // rows without the new column are still accepted
-	rec := e.rows(wideSchema, 5, 3, 0)
+	rec := e.makeRows(wideSchema, 5, 3, 0)
 	_, err = t.Append(e.ctx, 0, rec, "")
 	rec.Release()
 	e.must(err)
@@ -154,7 +154,7 @@ func (e *env) checkExtra(t source.Topic, n, known int) {
 		if !b.Rows.Schema().Equal(wideSchema) {
 			e.Fatalf("rows of schema %v", b.Rows.Schema())
 		}
-		e.ascending(e.verify(b.Rows), int64(seen))
+		e.assertConsecutive(e.verify(b.Rows), int64(seen))
 		for i := range int(b.Rows.NumRows()) {
 			if null := b.Rows.Column(5).IsNull(i); null != (seen < known) {
 				e.Fatalf("row %d: extra is %s", seen, b.Rows.Column(5).ValueStr(i))
@@ -169,13 +169,13 @@ func testEvolveWhileReading(e *env) {
 	t := e.topic("t", 1)
 	e.append(t, 0, 0, 5, "")
 	r := e.reader(t, 0, 0)
-	e.ascending(e.read(r, 2, 2), 0)
+	e.assertConsecutive(e.readIDs(r, 2, 2), 0)
 	e.must(t.Evolve(e.ctx, wideSchema))
-	rec := e.rows(wideSchema, 5, 2, 0)
+	rec := e.makeRows(wideSchema, 5, 2, 0)
 	_, err := t.Append(e.ctx, 0, rec, "")
 	rec.Release()
 	e.must(err)
-	e.ascending(e.read(r, 5, 10), 2)
+	e.assertConsecutive(e.readIDs(r, 5, 10), 2)
 	b, err := e.reader(t, 0, 4).Next(e.ctx, 1)
 	e.must(err)
 	if !b.Rows.Schema().Equal(wideSchema) || b.Rows.Column(5).IsValid(0) {
@@ -254,7 +254,7 @@ func testPosition(e *env) {
 		e.Fatalf("at the end: %d buffered, end %d, position %d", rows, end, r.Position())
 	}
 	e.append(t, 0, n, 2, "")
-	e.ascending(e.read(r, 2, 1), n)
+	e.assertConsecutive(e.readIDs(r, 2, 1), n)
 	if _, end := r.Buffered(); end != n+2 {
 		e.Fatalf("end %d after another append", end)
 	}
@@ -305,14 +305,14 @@ func testDeleted(e *env) {
 	e.append(t, 0, 0, 3, "")
 	e.must(e.s.Delete(e.ctx, "t"))
 	_, err := t.Info(e.ctx)
-	e.is(err, tidemill.ErrNotFound)
-	rec := e.rows(baseSchema, 0, 1, 0)
+	e.assertErrorIs(err, tidemill.ErrNotFound)
+	rec := e.makeRows(baseSchema, 0, 1, 0)
 	defer rec.Release()
 	_, err = t.Append(e.ctx, 0, rec, "")
-	e.is(err, tidemill.ErrNotFound)
+	e.assertErrorIs(err, tidemill.ErrNotFound)
 	_, err = t.Reader(e.ctx, 0, 0)
-	e.is(err, tidemill.ErrNotFound)
+	e.assertErrorIs(err, tidemill.ErrNotFound)
 	e.topic("t", 1)
 	_, err = t.Append(e.ctx, 0, rec, "")
-	e.is(err, tidemill.ErrNotFound) // a handle of the deleted topic cannot append to the new topic of the same name
+	e.assertErrorIs(err, tidemill.ErrNotFound) // a handle of the deleted topic cannot append to the new topic of the same name
 }

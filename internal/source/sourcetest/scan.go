@@ -54,8 +54,8 @@ func (r *spacedReader) Close() error {
 	return r.Reader.Close()
 }
 
-// spaced returns a topic with the ids 0 to 19 in partition 1, appended in two halves.
-func (e *env) spaced(name string, stride int64) *spacedTopic {
+// newSpacedTopic returns a topic with the ids 0 to 19 in partition 1, appended in two halves.
+func (e *env) newSpacedTopic(name string, stride int64) *spacedTopic {
 	t := &spacedTopic{Topic: e.topic(name, 2), stride: stride}
 	e.append(t, 1, 0, 10, "")
 	e.append(t, 1, 10, 10, "")
@@ -67,9 +67,9 @@ func (e *env) spaced(name string, stride int64) *spacedTopic {
 	return t
 }
 
-// scanned returns the ids in a scan of t that begins at the offset first, and the offset at which the scan ends. It
+// scanIDs returns the ids in a scan of t that begins at the offset first, and the offset at which the scan ends. It
 // checks that the batches follow each other, and that each has at most the given number of rows.
-func (e *env) scanned(t *spacedTopic, batches iter.Seq2[tidemill.Batch, error], first int64, most int) (ids []int64, next int64) {
+func (e *env) scanIDs(t *spacedTopic, batches iter.Seq2[tidemill.Batch, error], first int64, most int) (ids []int64, next int64) {
 	e.Helper()
 	next = first
 	for b, err := range batches {
@@ -90,7 +90,7 @@ func (e *env) scanned(t *spacedTopic, batches iter.Seq2[tidemill.Batch, error], 
 
 // testScan checks that a scan covers exactly its range, with and without gaps.
 func testScan(e *env) {
-	dense, sparse := e.spaced("dense", 1), e.spaced("sparse", 10)
+	dense, sparse := e.newSpacedTopic("dense", 1), e.newSpacedTopic("sparse", 10)
 	for _, c := range []struct {
 		name        string
 		t           *spacedTopic
@@ -108,18 +108,18 @@ func testScan(e *env) {
 	} {
 		for _, most := range []int{3, 100} {
 			rng := tidemill.Range{First: c.first, Next: c.next}
-			ids, next := e.scanned(c.t, source.Scan(e.ctx, c.t, 1, rng, most), c.first, most)
+			ids, next := e.scanIDs(c.t, source.Scan(e.ctx, c.t, 1, rng, most), c.first, most)
 			if int64(len(ids)) != c.rows || next != c.next {
 				e.Fatalf("%s: %v in batches of %d has the ids %v and ends at %d", c.name, rng, most, ids, next)
 			}
-			e.ascending(ids, c.id)
+			e.assertConsecutive(ids, c.id)
 		}
 	}
 }
 
 // testScanHead checks that a sample may pass its first offsets, but not the end of its range.
 func testScanHead(e *env) {
-	dense, sparse := e.spaced("dense", 1), e.spaced("sparse", 10)
+	dense, sparse := e.newSpacedTopic("dense", 1), e.newSpacedTopic("sparse", 10)
 	for _, c := range []struct {
 		t           *spacedTopic
 		first, next int64
@@ -132,7 +132,7 @@ func testScanHead(e *env) {
 		{sparse, 11, 35, []int64{2, 3}},
 	} {
 		rng := tidemill.Range{First: c.first, Next: c.next}
-		ids, _ := e.scanned(c.t, source.ScanHead(e.ctx, c.t, 1, rng, 4, 100), c.first, 4)
+		ids, _ := e.scanIDs(c.t, source.ScanHead(e.ctx, c.t, 1, rng, 4, 100), c.first, 4)
 		if !slices.Equal(ids, c.want) {
 			e.Fatalf("the head of %v with stride %d has the ids %v, want %v", rng, c.t.stride, ids, c.want)
 		}
@@ -141,7 +141,7 @@ func testScanHead(e *env) {
 
 // testScanEndsEarly checks that a scan releases its batch and closes its reader however it ends.
 func testScanEndsEarly(e *env) {
-	t := e.spaced("t", 10)
+	t := e.newSpacedTopic("t", 10)
 	var kept tidemill.Batch
 	for b, err := range source.Scan(e.ctx, t, 1, tidemill.Range{Next: 200}, 4) {
 		e.must(err)
@@ -170,6 +170,6 @@ func testScanEndsEarly(e *env) {
 	if len(errs) != 2 {
 		e.Fatalf("a cancelled scan and one that begins beyond the end returned %v, want one error each", errs)
 	}
-	e.is(errs[0], context.Canceled)
-	e.is(errs[1], tidemill.ErrInvalid)
+	e.assertErrorIs(errs[0], context.Canceled)
+	e.assertErrorIs(errs[1], tidemill.ErrInvalid)
 }

@@ -103,8 +103,8 @@ func (e *env) must(err error) {
 	}
 }
 
-// is asserts that err matches kind, as errors.Is defines it, and fails the test otherwise.
-func (e *env) is(err, kind error) {
+// assertErrorIs asserts that err matches kind, as errors.Is defines it, and fails the test otherwise.
+func (e *env) assertErrorIs(err, kind error) {
 	e.Helper()
 	if !errors.Is(err, kind) {
 		e.Fatalf("got error %v, want one that is %q", err, kind)
@@ -124,8 +124,8 @@ var baseSchema = arrow.NewSchema([]arrow.Field{
 var wideSchema = arrow.NewSchema(append(baseSchema.Fields(),
 	arrow.Field{Name: "extra", Type: arrow.PrimitiveTypes.Int64, Nullable: true}), nil)
 
-// rows returns n rows with consecutive ids that start at first. Each name is padded with pad bytes.
-func (e *env) rows(schema *arrow.Schema, first int64, n, pad int) arrow.RecordBatch {
+// makeRows returns n rows with consecutive ids that start at first. Each name is padded with pad bytes.
+func (e *env) makeRows(schema *arrow.Schema, first int64, n, pad int) arrow.RecordBatch {
 	b := array.NewRecordBuilder(e.mem, schema)
 	defer b.Release()
 	padding := make([]byte, pad)
@@ -164,7 +164,7 @@ func (e *env) topic(name string, partitions int) source.Topic {
 // append appends n rows with consecutive ids that start at first.
 func (e *env) append(t source.Topic, p int, first int64, n int, key string) tidemill.Range {
 	e.Helper()
-	rec := e.rows(baseSchema, first, n, 0)
+	rec := e.makeRows(baseSchema, first, n, 0)
 	defer rec.Release()
 	r, err := t.Append(e.ctx, p, rec, key)
 	e.must(err)
@@ -179,9 +179,9 @@ func (e *env) reader(t source.Topic, p int, offset int64) source.Reader {
 	return r
 }
 
-// read reads n rows in batches of at most limit and returns their ids. It checks every value against its id, and that
+// readIDs reads n rows in batches of at most limit and returns their ids. It checks every value against its id, and that
 // the batches follow each other.
-func (e *env) read(r source.Reader, n, limit int) []int64 {
+func (e *env) readIDs(r source.Reader, n, limit int) []int64 {
 	e.Helper()
 	var ids []int64
 	for len(ids) < n {
@@ -245,8 +245,8 @@ func (e *env) verify(rec arrow.RecordBatch) []int64 {
 	return out
 }
 
-// ascending fails the test unless ids are consecutive and start at first.
-func (e *env) ascending(ids []int64, first int64) {
+// assertConsecutive fails the test unless ids are consecutive and start at first.
+func (e *env) assertConsecutive(ids []int64, first int64) {
 	e.Helper()
 	for i, id := range ids {
 		if id != first+int64(i) {

@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// Stamps returns the stamps of a partition's rows from an offset to the end, read in batches of at most limit rows.
-func Stamps(ctx context.Context, t testing.TB, topic source.Topic, p int, offset int64, limit int) []source.Stamp {
+// ReadStamps returns the stamps of a partition's rows from an offset to the end, read in batches of at most limit rows.
+func ReadStamps(ctx context.Context, t testing.TB, topic source.Topic, p int, offset int64, limit int) []source.WriteStamp {
 	t.Helper()
 	info, err := topic.Info(ctx)
 	if err != nil {
@@ -24,11 +24,11 @@ func Stamps(ctx context.Context, t testing.TB, topic source.Topic, p int, offset
 		t.Fatal(err)
 	}
 	defer r.Close()
-	stamper, ok := r.(source.Stamper)
+	stamper, ok := r.(source.StampReader)
 	if !ok {
 		t.Fatalf("%T is not a source.Stamper", r)
 	}
-	var stamps []source.Stamp
+	var stamps []source.WriteStamp
 	for r.Position() < info.Next[p] {
 		b, err := r.Next(ctx, limit)
 		if err != nil {
@@ -44,11 +44,11 @@ func Stamps(ctx context.Context, t testing.TB, topic source.Topic, p int, offset
 	return stamps
 }
 
-// StampsOf returns the stamps of rows that were appended with w.
-func StampsOf(w source.Write) []source.Stamp {
-	var stamps []source.Stamp
+// ExpectedStamps returns the stamps of rows that were appended with w.
+func ExpectedStamps(w source.Write) []source.WriteStamp {
+	var stamps []source.WriteStamp
 	for _, index := range w.Index {
-		stamps = append(stamps, source.Stamp{Time: w.Time, Index: index, Of: w.Of})
+		stamps = append(stamps, source.WriteStamp{Time: w.Time, Index: index, Of: w.Of})
 	}
 	return stamps
 }
@@ -66,7 +66,7 @@ func (e *env) appendWrite(t source.Topic, rec arrow.RecordBatch, key string, w s
 // testStamps checks that a row has the same stamp wherever the reader begins and however batches are cut.
 func testStamps(e *env) {
 	t := e.topic("t", 2)
-	var want []source.Stamp
+	var want []source.WriteStamp
 	for i, index := range [][]int32{{1, 5, 9, 13, 17}, {999}, nil, {0, 3, 4, 300, 301, 998}, {2, 7}, nil} {
 		first, key := int64(len(want)), source.FormatKey("in", int64(i+1))
 		if index == nil {
@@ -74,13 +74,13 @@ func testStamps(e *env) {
 			b, err := e.reader(t, 0, first).Next(e.ctx, 1)
 			e.must(err)
 			b.Rows.Release()
-			want = append(want, slices.Repeat([]source.Stamp{{Time: b.Appended.UnixNano(), Of: source.AppendTime}}, 3)...)
+			want = append(want, slices.Repeat([]source.WriteStamp{{Time: b.Appended.UnixNano(), Of: source.AppendTime}}, 3)...)
 			continue
 		}
 		w := source.Write{Time: int64(100 + i), Of: 1000, Index: index}
-		want = append(want, StampsOf(w)...)
+		want = append(want, ExpectedStamps(w)...)
 		for range 2 { // the second append repeats the key, so the rows keep the source.Write of the first
-			r, err := e.appendWrite(t, e.rows(baseSchema, first, len(index), 0), key, w)
+			r, err := e.appendWrite(t, e.makeRows(baseSchema, first, len(index), 0), key, w)
 			e.must(err)
 			if r != (tidemill.Range{First: first, Next: int64(len(want))}) {
 				e.Fatalf("append %d has the range %v", i, r)
@@ -88,12 +88,12 @@ func testStamps(e *env) {
 			w.Time++
 		}
 	}
-	_, err := e.appendWrite(t, e.rows(baseSchema, 0, 2, 0), "", source.Write{Time: 1, Of: 2, Index: []int32{0}})
-	e.is(err, tidemill.ErrInvalid)
-	e.ascending(e.read(e.reader(t, 0, 0), len(want), 4), 0)
+	_, err := e.appendWrite(t, e.makeRows(baseSchema, 0, 2, 0), "", source.Write{Time: 1, Of: 2, Index: []int32{0}})
+	e.assertErrorIs(err, tidemill.ErrInvalid)
+	e.assertConsecutive(e.readIDs(e.reader(t, 0, 0), len(want), 4), 0)
 	for _, offset := range []int64{0, 3, 7, 11} {
 		for _, limit := range []int{1, 4, 100} {
-			if got := Stamps(e.ctx, e, t, 0, offset, limit); !slices.Equal(got, want[offset:]) {
+			if got := ReadStamps(e.ctx, e, t, 0, offset, limit); !slices.Equal(got, want[offset:]) {
 				e.Fatalf("from offset %d in batches of %d: got %v, want %v", offset, limit, got, want[offset:])
 			}
 		}
@@ -123,8 +123,8 @@ func testLargeWrites(e *env) {
 		_, err = e.appendWrite(t, b.NewRecordBatch(), "", w)
 		b.Release()
 		e.must(err)
-		got := Stamps(e.ctx, e, t, 0, 0, 50_000)
-		if len(got) != n || c.stored && !slices.Equal(got, StampsOf(w)) || !c.stored && got[0].Of != source.AppendTime {
+		got := ReadStamps(e.ctx, e, t, 0, 0, 50_000)
+		if len(got) != n || c.stored && !slices.Equal(got, ExpectedStamps(w)) || !c.stored && got[0].Of != source.AppendTime {
 			e.Fatalf("%s: %d stamps, the first of them %v", c.topic, len(got), got[0])
 		}
 	}

@@ -38,7 +38,7 @@ func testBadText(e *env) {
 	}
 	e.must(add("fine", "ä"))
 	for _, err := range []error{add("b\xffd", "fine"), add("fine", "\xc3")} {
-		e.is(err, tidemill.ErrInvalid)
+		e.assertErrorIs(err, tidemill.ErrInvalid)
 		if !strings.Contains(err.Error(), "UTF-8") || !strings.Contains(err.Error(), "word") {
 			e.Errorf("refused with %v", err)
 		}

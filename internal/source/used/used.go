@@ -11,7 +11,7 @@ import (
 
 // Columns lists the columns that a job's spec refers to, apart from those that it ignores.
 func Columns(job *tidemill.Spec) []string {
-	names := slices.Concat(expr.Names(job.Where), expr.Names(job.Updates.Where), job.Updates.ID)
+	names := slices.Concat(expr.ReferencedColumns(job.Where), expr.ReferencedColumns(job.Updates.Where), job.Updates.ID)
 	if !job.HasLabel() {
 		names = append(names, job.Anomalies.By...)
 	}
@@ -21,24 +21,24 @@ func Columns(job *tidemill.Spec) []string {
 	}
 	addKey := func(by []string) {
 		for _, part := range by {
-			names = append(append(names, part), expr.Names(part)...)
+			names = append(append(names, part), expr.ReferencedColumns(part)...)
 		}
 	}
 	addKey(job.Series.By)
 	for i := range job.Columns {
 		c := &job.Columns[i]
-		names = append(names, slices.Concat(expr.Names(c.Expr), c.Inputs)...)
+		names = append(names, slices.Concat(expr.ReferencedColumns(c.Expr), c.Inputs)...)
 		addKey(c.By)
 		for _, m := range c.Measures() {
-			names = append(append(names, m.Of), expr.Names(m.Of)...)
+			names = append(append(names, m.Of), expr.ReferencedColumns(m.Of)...)
 		}
 	}
 	return names
 }
 
-// Mark returns a copy of k whose columns are marked by whether the job uses them. A job without features may use
+// MarkColumns returns a copy of k whose columns are marked by whether the job uses them. A job without features may use
 // any column that it does not ignore. k may be nil.
-func Mark(k *tidemill.KafkaSpec, job *tidemill.Spec) *tidemill.KafkaSpec {
+func MarkColumns(k *tidemill.KafkaSpec, job *tidemill.Spec) *tidemill.KafkaSpec {
 	if k == nil || !edition.RecordSchemas.In(k.Rules) {
 		return k
 	}

@@ -76,7 +76,7 @@ func (p *Policy) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error)
 
 // Offer makes a version a candidate. isNew is false if it was in the store when judging began.
 func (p *Policy) Offer(ctx context.Context, v *snapshot.VersionFiles, isNew bool) error {
-	if isNew && len(p.wanted()) == 0 { // the reader was idle, so the baseline has not seen the recent rows
+	if isNew && len(p.scoringRequests()) == 0 { // the reader was idle, so the baseline has not seen the recent rows
 		if err := p.rows.ResetBaseline(ctx, v); err != nil {
 			return err
 		}
@@ -89,14 +89,14 @@ func (p *Policy) Offer(ctx context.Context, v *snapshot.VersionFiles, isNew bool
 		}
 	}
 	if err == nil {
-		_, err = p.Step(ctx, gate.Offer{Version: n, Cut: cut.Max(p.rows.First), Mechanics: checks, Places: p.slots(p.cfg.Models.Scorer(n))})
+		_, err = p.Step(ctx, gate.Offer{Version: n, Cut: cut.Max(p.rows.First), Mechanics: checks, Places: p.testSlots(p.cfg.Models.Scorer(n))})
 	}
 	return err
 }
 
-// slots returns how many versions fit into memory for testing, if all are as large as the newest. If that version is
+// testSlots returns how many versions fit into memory for testing, if all are as large as the newest. If that version is
 // not loaded it returns 0, which keeps the previous number.
-func (p *Policy) slots(newest *predict.Scorer) int {
+func (p *Policy) testSlots(newest *predict.Scorer) int {
 	if newest == nil {
 		return 0
 	}
@@ -145,7 +145,7 @@ func (p *Policy) Advance(ctx context.Context) (stored bool, err error) {
 		}
 		o := p.withdrawn[0]
 		p.withdrawn = p.withdrawn[1:]
-		if err := p.replace(ctx, *o.Champion, o.Over); err != nil {
+		if err := p.findFallbackChampion(ctx, *o.Champion, o.Over); err != nil {
 			return false, err
 		}
 	}
@@ -154,10 +154,10 @@ func (p *Policy) Advance(ctx context.Context) (stored bool, err error) {
 // Demand returns the rows that the gate needs. While the job makes versions, the champion is monitored on all rows.
 // After that, the last candidates are tested on the existing rows. moreRows is true if many rows have arrived since the
 // model was last judged.
-func (p *Policy) Demand(moreRows bool) rows.Demand {
-	r, from := p.rows, p.oldest()
-	return rows.Demand{
-		Wanted: r.Readable() && len(p.wanted()) > 0 && (r.End == nil || moreRows || len(p.book.Standings()) > 0),
+func (p *Policy) Demand(moreRows bool) rows.NeededRows {
+	r, from := p.rows, p.oldestNeededCut()
+	return rows.NeededRows{
+		Wanted: r.Readable() && len(p.scoringRequests()) > 0 && (r.End == nil || moreRows || len(p.book.Standings()) > 0),
 		From:   from, Retain: from,
 		Full: r.End == nil && p.buffered >= int(max(MinBuffered, 2*r.Spec.Gate.MaxExamples)),
 	}
@@ -171,15 +171,15 @@ func (p *Policy) Close() {
 	p.buffer = nil
 }
 
-func (p *Policy) wanted() []gate.Want {
+func (p *Policy) scoringRequests() []gate.Want {
 	if !p.wantsKnown {
 		p.wants, p.wantsKnown = p.book.Wants(), true
 	}
 	return p.wants
 }
 
-// oldest returns the cut below which no row is needed any more.
-func (p *Policy) oldest() tidemill.Cut {
+// oldestNeededCut returns the cut below which no row is needed any more.
+func (p *Policy) oldestNeededCut() tidemill.Cut {
 	out := p.rows.Floor.Clone() // future versions will need the rows after this cut
 	if p.rows.End != nil {
 		out = p.rows.End.Clone()
@@ -189,7 +189,7 @@ func (p *Policy) oldest() tidemill.Cut {
 			out[i] = min(out[i], cut[i])
 		}
 	}
-	for _, w := range p.wanted() {
+	for _, w := range p.scoringRequests() {
 		lower(w.From)
 	}
 	if w, ok := p.book.Waiting(); ok { // the waiting candidate will need all rows after its cut once it has a test slot
@@ -200,7 +200,7 @@ func (p *Policy) oldest() tidemill.Cut {
 
 // prune releases the buffered rows that are no longer needed.
 func (p *Policy) prune() {
-	for i, from := range p.oldest()[:len(p.buffer)] {
+	for i, from := range p.oldestNeededCut()[:len(p.buffer)] {
 		for len(p.buffer[i]) > 0 && p.buffer[i][0].Range.Next <= from {
 			p.buffered -= int(p.buffer[i][0].Rows.NumRows())
 			p.buffer[i][0].Rows.Release()
@@ -215,7 +215,7 @@ func (p *Policy) score(ctx context.Context) error {
 		again = false
 		for _, batches := range p.buffer {
 			for _, b := range batches {
-				wants, first := p.wanted(), b.Range.Next
+				wants, first := p.scoringRequests(), b.Range.Next
 				for _, w := range wants {
 					first = min(first, max(w.From[b.Partition], b.Range.First))
 				}
@@ -225,7 +225,7 @@ func (p *Policy) score(ctx context.Context) error {
 				if err := p.scoreBatch(ctx, b.Slice(tidemill.Range{First: first, Next: b.Range.Next}), wants); err != nil {
 					return err
 				}
-				if now := p.wanted(); len(now) > 0 && slices.EqualFunc(wants, now, sameWant) {
+				if now := p.scoringRequests(); len(now) > 0 && slices.EqualFunc(wants, now, sameWant) {
 					return fmt.Errorf("rows before offset %d of partition %d are needed but no longer buffered: %w", first, b.Partition, tidemill.ErrCorrupt)
 				}
 				again = true
@@ -239,7 +239,7 @@ func sameWant(a, b gate.Want) bool { return a.Version == b.Version && slices.Equ
 
 // scoreBatch scores a batch with every version for which the gate wants it, and releases the batch.
 func (p *Policy) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.Want) error {
-	sample := rows.Sample(b, p.rows.Share(b))
+	sample := rows.Sample(b, p.rows.SampleRate(b))
 	b.Rows.Release()
 	p.rows.WatchInputs(sample)
 	b = p.rows.Usable(sample)
@@ -270,7 +270,7 @@ func (p *Policy) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.
 
 // addLabels fills in the labels, the weights and the baseline's losses of a batch.
 func (p *Policy) addLabels(s *predict.Scorer, b tidemill.Batch, e *gate.Rows) error {
-	labels, weights, err := p.rows.Truth(s, b.Rows)
+	labels, weights, err := p.rows.LabelsAndWeights(s, b.Rows)
 	if err != nil {
 		return err
 	}

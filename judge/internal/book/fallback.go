@@ -20,9 +20,9 @@ const (
 	minLead = 2
 )
 
-// replace searches for a former champion that beats the baseline on the rows that caused the withdrawal rec. The newest
+// findFallbackChampion searches for a former champion that beats the baseline on the rows that caused the withdrawal rec. The newest
 // such champion serves again. If there is none, the baseline keeps serving.
-func (p *Policy) replace(ctx context.Context, rec tidemill.Champion, over []tidemill.Range) error {
+func (p *Policy) findFallbackChampion(ctx context.Context, rec tidemill.Champion, over []tidemill.Range) error {
 	if p.book.Champion().Version != 0 {
 		return nil // a better version has been published meanwhile
 	}
@@ -41,7 +41,7 @@ func (p *Policy) replace(ctx context.Context, rec tidemill.Champion, over []tide
 			return err
 		}
 		files, err := cache.Read(ctx, was.Version)
-		if retry.Lost(err) {
+		if retry.IsDataLoss(err) {
 			continue
 		} else if err != nil {
 			return err
@@ -52,7 +52,7 @@ func (p *Policy) replace(ctx context.Context, rec tidemill.Champion, over []tide
 		if s == nil {
 			continue
 		}
-		lead, err := p.lead(s, batches)
+		lead, err := p.leadOverBaseline(s, batches)
 		if err != nil {
 			return err
 		}
@@ -67,15 +67,15 @@ func (p *Policy) replace(ctx context.Context, rec tidemill.Champion, over []tide
 	return nil
 }
 
-// lead returns a version's lead over the baseline, in standard errors.
-func (p *Policy) lead(s *predict.Scorer, batches []tidemill.Batch) (float64, error) {
+// leadOverBaseline returns a version's lead over the baseline, in standard errors.
+func (p *Policy) leadOverBaseline(s *predict.Scorer, batches []tidemill.Batch) (float64, error) {
 	var l gate.Lead
 	for _, b := range batches {
 		losses, err := p.rows.Losses(s, b.Rows)
 		if err != nil {
 			return 0, err
 		}
-		labels, weights, err := p.rows.Truth(s, b.Rows)
+		labels, weights, err := p.rows.LabelsAndWeights(s, b.Rows)
 		if err != nil {
 			return 0, err
 		}

@@ -31,7 +31,7 @@ type Config struct {
 	// Rivals returns the lineage of each rival job, by its name.
 	Rivals func() map[string]string
 	// Requests returns the counts of the model's requests, or nil if it has none. Presence reads those of its topic.
-	Requests func(context.Context) *skew.Requests
+	Requests func(context.Context) *skew.RequestStats
 	Presence func(context.Context) (*skew.Presence, error)
 }
 
@@ -42,24 +42,24 @@ type Policy struct {
 	models *models.Cache
 	line   *gate.Line
 
-	heads       []head    // the versions that score the rows which the gate has not counted yet, oldest first
-	joining     int64     // the version that is being offered; 0 outside Offer
-	resumed     bool      // whether the gate continued from a stored state
-	shadowed    bool      // whether, at its last update, the relay was told to apply live updates to a version that does not serve
-	wantedUntil time.Time // the judge requests deltas until this time
-	recent      recent
-	hold        hold
-	delayed     delayed
+	heads       []scoringVersion // the versions that score the rows which the gate has not counted yet, oldest first
+	joining     int64            // the version that is being offered; 0 outside Offer
+	resumed     bool             // whether the gate continued from a stored state
+	shadowed    bool             // whether, at its last update, the relay was told to apply live updates to a version that does not serve
+	wantedUntil time.Time        // the judge requests deltas until this time
+	recent      recentRows
+	hold        waitingRows
+	delayed     delayedScoring
 
-	rivals   []*rival                 // the model's rivals, sorted by name
-	windows  map[string]*rows.Windows // window state of the rivals, by the hash of their spec
-	quality  quality
-	requests requests
+	rivals   []*rival                         // the model's rivals, sorted by name
+	windows  map[string]*rows.OtherJobWindows // window state of the rivals, by the hash of their spec
+	quality  contenderMetrics
+	requests requestColumnState
 }
 
-// head is a version that was once the job's newest. It scores the rows from the offsets in its field from up to the
+// scoringVersion is a version that was once the job's newest. It scores the rows from the offsets in its field from up to the
 // offsets at which the next head starts.
-type head struct {
+type scoringVersion struct {
 	version int64
 	from    tidemill.Cut
 	cut     tidemill.Cut // the version was trained on the rows before this cut
@@ -80,7 +80,7 @@ func (p *Policy) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error)
 	case gate.ByHand, gate.Fallback:
 		p.classifyAnchor()
 	}
-	if len(outs) > 0 && p.shadow() != 0 { // update the relay before the replicas stop following, so that the deltas continue without a gap
+	if len(outs) > 0 && p.shadowVersion() != 0 { // update the relay before the replicas stop following, so that the deltas continue without a gap
 		p.updateRelay()
 	}
 	if err := p.cfg.Records.Store(ctx, p.line, outs, p.rows.Baseline); err != nil {
@@ -101,8 +101,8 @@ func (p *Policy) classifyAnchor() {
 	}
 }
 
-// shadow returns the newest version if its live updates have to be scored although it does not serve, and otherwise 0.
-func (p *Policy) shadow() int64 {
+// shadowVersion returns the newest version if its live updates have to be scored although it does not serve, and otherwise 0.
+func (p *Policy) shadowVersion() int64 {
 	if !p.line.Frozen() || !p.line.Caught() || p.line.ByHand() || p.rows.End != nil {
 		return 0
 	}
@@ -115,7 +115,7 @@ const wantLinger = 5 * time.Second
 
 // updateRelay informs the relay of the deltas that the judge needs.
 func (p *Policy) updateRelay() {
-	j := relay.Judging{Counted: p.line.Counted(), Shadow: p.shadow()}
+	j := relay.LocalJudge{Counted: p.line.Counted(), Shadow: p.shadowVersion()}
 	if j.Shadow != 0 || p.shadowed {
 		p.wantedUntil = time.Now().Add(wantLinger)
 	}
@@ -152,7 +152,7 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	}
 	p.joining = v.Number
 	defer func() { p.joining = 0 }()
-	e, err := p.offerOf(ctx, files)
+	e, err := p.prepareOffer(ctx, files)
 	if err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 		if err != nil {
 			return err
 		}
-		if err := p.compare(ctx, s, &e, skipped || !p.line.Caught()); err != nil {
+		if err := p.compareWithPredecessor(ctx, s, &e, skipped || !p.line.Caught()); err != nil {
 			return err
 		}
 	}
@@ -203,8 +203,8 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	return nil
 }
 
-// offerOf loads and checks a version, and describes it for the gate.
-func (p *Policy) offerOf(ctx context.Context, files *snapshot.VersionFiles) (e gate.Offer, err error) {
+// prepareOffer loads and checks a version, and describes it for the gate.
+func (p *Policy) prepareOffer(ctx context.Context, files *snapshot.VersionFiles) (e gate.Offer, err error) {
 	v := &files.Version
 	e.Version, e.Mechanics = v.Number, p.models.Admit(files)
 	if e.Cut, err = p.rows.CutWithin(ctx, files); err != nil {
@@ -250,7 +250,7 @@ func (p *Policy) pushHead(from tidemill.Cut) {
 	if len(p.heads) == maxHeads {
 		p.heads = slices.Delete(p.heads, 1, 2)
 	}
-	p.heads = append(p.heads, head{newest, from, p.cutOf(newest)})
+	p.heads = append(p.heads, scoringVersion{newest, from, p.cutOf(newest)})
 	p.freeModels()
 }
 
@@ -266,7 +266,7 @@ func (p *Policy) cutOf(version int64) tidemill.Cut {
 
 // dropHeads removes the oldest versions from p.heads once the gate has counted all rows that they had to score.
 func (p *Policy) dropHeads() {
-	for len(p.heads) > 1 && rows.Covers(p.line.Counted(), p.heads[1].from) {
+	for len(p.heads) > 1 && rows.CutCovers(p.line.Counted(), p.heads[1].from) {
 		p.heads = p.heads[1:]
 		p.freeModels()
 	}
@@ -287,7 +287,7 @@ func (p *Policy) Refresh(ctx context.Context, thorough bool) error {
 // Advance does the work that needs no new row. If it has stored a rival's version in this model, it returns true at once. The caller
 // then offers that version and calls Advance again.
 func (p *Policy) Advance(ctx context.Context) (stored bool, err error) {
-	if err := p.resume(ctx); err != nil {
+	if err := p.scoreWaitingBatch(ctx); err != nil {
 		return false, err
 	}
 	p.checkRequests(ctx)
@@ -295,17 +295,17 @@ func (p *Policy) Advance(ctx context.Context) (stored bool, err error) {
 		return stored, err
 	}
 	p.updateRelay()
-	p.measure()
+	p.refreshQuality()
 	return false, nil
 }
 
 // Demand returns the rows that the gate needs. It needs all rows while versions are made or contenders exist. After
 // that it needs the existing rows if the newest version is undecided. moreRows is true if many rows have arrived since
 // the model was last judged.
-func (p *Policy) Demand(moreRows bool) rows.Demand {
+func (p *Policy) Demand(moreRows bool) rows.NeededRows {
 	r, counted := p.rows, p.line.Counted()
-	d := rows.Demand{Retain: r.Floor.Clone(), Full: p.hold.batch != nil, Soon: p.hold.batch != nil || p.quality.stale || p.line.Lacks()}
-	if p.watches() {
+	d := rows.NeededRows{Retain: r.Floor.Clone(), Full: p.hold.batch != nil, Soon: p.hold.batch != nil || p.quality.stale || p.line.Lacks()}
+	if p.hasContenders() {
 		d.Watched = p.line.Newest().Version
 	}
 	if counted == nil {
@@ -315,7 +315,7 @@ func (p *Policy) Demand(moreRows bool) rows.Demand {
 	// the rows after the newest version's cut are scored when the next version arrives
 	if newest := p.line.Newest(); !p.line.Caught() && newest.Cut != nil {
 		for i := range d.Retain {
-			d.Retain[i] = min(d.Retain[i], rows.At(newest.Cut, i))
+			d.Retain[i] = min(d.Retain[i], rows.OffsetAt(newest.Cut, i))
 		}
 	}
 	d.Retain, d.From = d.Retain.Max(r.First), r.Pad(counted)
@@ -326,13 +326,13 @@ func (p *Policy) Demand(moreRows bool) rows.Demand {
 		}
 	}
 	d.Wanted = r.Readable() && len(p.heads) > 0 &&
-		(r.End == nil || p.watches() || (moreRows || len(p.line.Standings()) > 0) && !rows.Covers(counted, r.End))
+		(r.End == nil || p.hasContenders() || (moreRows || len(p.line.Standings()) > 0) && !rows.CutCovers(counted, r.End))
 	return d
 }
 
 // Close releases the rows and the rivals' models.
 func (p *Policy) Close() {
-	p.cfg.Relay.SetJudging(relay.Judging{})
+	p.cfg.Relay.SetJudging(relay.LocalJudge{})
 	p.recent.trim(0)
 	closeRivals(p.rivals)
 	p.rivals = nil

@@ -23,11 +23,11 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
-// quality holds the metrics of a model's job, rivals, imports and labelled versions on the recent rows. The metrics are
+// contenderMetrics holds the metrics of a model's job, rivals, imports and labelled versions on the recent rows. The metrics are
 // only reported: they affect no decision and are not stored.
-type quality struct {
-	imports    []int64    // numbers of the newest imported versions, ascending
-	followed   []followed // the imported and labelled versions that are measured, in ascending order
+type contenderMetrics struct {
+	imports    []int64           // numbers of the newest imported versions, ascending
+	followed   []followedVersion // the imported and labelled versions that are measured, in ascending order
 	contenders []wire.Contender
 	stale      bool      // the contenders or the recent rows have changed since they were measured
 	next       time.Time // the earliest time of the next measurement
@@ -39,8 +39,8 @@ type contender struct {
 	version int64
 }
 
-// followed is a version that is scored on new rows whether it serves or not.
-type followed struct {
+// followedVersion is a version that is scored on new rows whether it serves or not.
+type followedVersion struct {
 	version    int64
 	kind, name string       // the Kind and Name of the version's wire.Contender
 	cut        tidemill.Cut // the version was not trained on the rows after this cut; nil if it cannot be scored on this job's rows
@@ -56,19 +56,19 @@ const (
 	measureEvery = 500 * time.Millisecond
 )
 
-// watches reports whether the model has rivals, imports or labelled versions to measure. All rows are then read, even
+// hasContenders reports whether the model has rivals, imports or labelled versions to measure. All rows are then read, even
 // without a job.
-func (p *Policy) watches() bool {
+func (p *Policy) hasContenders() bool {
 	return p.rows.Readable() && len(p.heads) > 0 && len(p.quality.followed)+len(p.rivals) > 0
 }
 
-// contested reports whether the model's job has rivals or imports, and is therefore measured too.
-func (p *Policy) contested() bool {
+// hasChallengers reports whether the model's job has rivals or imports, and is therefore measured too.
+func (p *Policy) hasChallengers() bool {
 	return len(p.rivals)+len(p.quality.imports) > 0 && p.cfg.Lineage != tidemill.ImportLineage
 }
 
 // addImport starts to follow an imported version, and drops the oldest import if there are too many.
-func (q *quality) addImport(version int64) {
+func (q *contenderMetrics) addImport(version int64) {
 	all := slices.Compact(slices.Sorted(slices.Values(append(q.imports, version))))
 	q.imports = all[max(0, len(all)-registry.FollowedImports):]
 }
@@ -87,10 +87,10 @@ func (p *Policy) refreshFollowed(ctx context.Context) error {
 	q, labelled := &p.quality, slices.Sorted(maps.Keys(names))
 	wanted := append(labelled[max(0, len(labelled)-followedLabels):], q.imports...)
 	slices.Sort(wanted)
-	var now []followed
+	var now []followedVersion
 	for _, n := range slices.Compact(wanted) {
-		var f followed
-		if at := slices.IndexFunc(q.followed, func(f followed) bool { return f.version == n }); at >= 0 {
+		var f followedVersion
+		if at := slices.IndexFunc(q.followed, func(f followedVersion) bool { return f.version == n }); at >= 0 {
 			f = q.followed[at]
 		} else if f, err = p.loadFollowed(ctx, n); err != nil {
 			return err
@@ -106,10 +106,10 @@ func (p *Policy) refreshFollowed(ctx context.Context) error {
 }
 
 // loadFollowed prepares a version for scoring.
-func (p *Policy) loadFollowed(ctx context.Context, n int64) (followed, error) {
-	f := followed{version: n, kind: wire.ContenderLabelled}
+func (p *Policy) loadFollowed(ctx context.Context, n int64) (followedVersion, error) {
+	f := followedVersion{version: n, kind: wire.ContenderLabelled}
 	files, err := p.models.Read(ctx, n)
-	if retry.Lost(err) {
+	if retry.IsDataLoss(err) {
 		return f, nil
 	} else if err != nil {
 		return f, err
@@ -150,29 +150,29 @@ func hasWindows(s, other *tidemill.Spec) bool {
 // must not change the result.
 func (p *Policy) Contenders() []wire.Contender { return p.quality.contenders }
 
-// measure updates the contenders' figures if they are stale and the pause has passed.
-func (p *Policy) measure() {
+// refreshQuality updates the contenders' figures if they are stale and the pause has passed.
+func (p *Policy) refreshQuality() {
 	q, began := &p.quality, time.Now()
 	if !q.stale || began.Before(q.next) {
 		return
 	}
 	var all []wire.Contender
 	champion := p.line.Champion().Version
-	if p.contested() {
+	if p.hasChallengers() {
 		newest, job := p.line.Newest().Version, p.rows.Job
-		all = append(all, wire.Contender{Kind: wire.ContenderJob, Name: job, Version: newest, Serves: champion != 0 && champion == newest, Recent: p.figures(contender{job: job})})
+		all = append(all, wire.Contender{Kind: wire.ContenderJob, Name: job, Version: newest, Serves: champion != 0 && champion == newest, Recent: p.evaluateContender(contender{job: job})})
 	}
 	for _, rv := range p.rivals {
 		c := wire.Contender{Kind: wire.ContenderRival, Name: rv.name, State: "waiting for the rival's first published version"}
 		if rv.scorer != nil {
-			c.Version, c.Recent = rv.scorer.Model().Version().Number, p.figures(contender{job: rv.name})
+			c.Version, c.Recent = rv.scorer.Model().Version().Number, p.evaluateContender(contender{job: rv.name})
 			c.Serves, c.State = p.line.RivalStanding(rv.name)
 		}
 		all = append(all, c)
 	}
 	for _, f := range q.followed {
 		p.predictRecent(f)
-		c := wire.Contender{Kind: f.kind, Name: f.name, Version: f.version, Serves: f.version == champion, Recent: p.figures(contender{version: f.version})}
+		c := wire.Contender{Kind: f.kind, Name: f.name, Version: f.version, Serves: f.version == champion, Recent: p.evaluateContender(contender{version: f.version})}
 		for _, s := range p.line.Standings() {
 			if s.Version == f.version {
 				c.State = s.Reason
@@ -187,13 +187,13 @@ func (p *Policy) measure() {
 }
 
 // predictRecent makes a followed version predict the recent rows that it was not trained on and has not predicted yet.
-func (p *Policy) predictRecent(f followed) {
+func (p *Policy) predictRecent(f followedVersion) {
 	s, key := p.models.Scorer(f.version), contender{version: f.version}
 	for _, b := range p.recent.batches {
 		if _, done := b.answers[key]; done || s == nil || f.cut == nil {
 			continue
 		}
-		trained := sort.Search(len(b.labels), func(i int) bool { return b.Offset(i) >= rows.At(f.cut, b.Partition) })
+		trained := sort.Search(len(b.labels), func(i int) bool { return b.Offset(i) >= rows.OffsetAt(f.cut, b.Partition) })
 		if trained < len(b.labels) {
 			rec := b.Rows.NewSlice(int64(trained), b.Rows.NumRows())
 			b.answers[key] = predictions(p.rows, s, rec)
@@ -211,8 +211,8 @@ func predictions(r *rows.Reader, s *predict.Scorer, rec arrow.RecordBatch) []flo
 	return answers
 }
 
-// figures evaluates a contender on the recent rows that it has predicted. It returns nil if there are none.
-func (p *Policy) figures(c contender) *wire.Quality {
+// evaluateContender evaluates a contender on the recent rows that it has predicted. It returns nil if there are none.
+func (p *Policy) evaluateContender(c contender) *wire.Quality {
 	label := p.rows.Spec.Label
 	label.Offset = 0 // the offset is already subtracted from the stored labels
 	sheet, outputs := evalmetrics.New(label), max(1, len(label.Classes))

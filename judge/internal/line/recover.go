@@ -15,7 +15,7 @@ import (
 
 // New returns a policy that continues from the model's stored decisions.
 func New(ctx context.Context, cfg Config) (*Policy, error) {
-	p := &Policy{cfg: cfg, rows: cfg.Rows, models: cfg.Models, windows: map[string]*rows.Windows{}, quality: quality{stale: true}, requests: requests{began: time.Now()}}
+	p := &Policy{cfg: cfg, rows: cfg.Rows, models: cfg.Models, windows: map[string]*rows.OtherJobWindows{}, quality: contenderMetrics{stale: true}, requests: requestColumnState{began: time.Now()}}
 	state, err := p.storedState(ctx)
 	if err != nil {
 		return nil, err
@@ -24,7 +24,7 @@ func New(ctx context.Context, cfg Config) (*Policy, error) {
 		return nil, err
 	}
 	p.resumed, p.rows.Present = p.line.Caught(), p.line.Present()
-	if p.quality.imports, err = registry.Imports(ctx, cfg.Records.Bucket, cfg.Gate.Model); err != nil {
+	if p.quality.imports, err = registry.ImportedVersions(ctx, cfg.Records.Bucket, cfg.Gate.Model); err != nil {
 		return nil, err
 	}
 	defer p.classifyAnchor()
@@ -42,14 +42,14 @@ func New(ctx context.Context, cfg Config) (*Policy, error) {
 		files, err := p.models.Read(ctx, n)
 		if err == nil {
 			err = p.models.Load(files)
-		} else if !retry.Lost(err) {
+		} else if !retry.IsDataLoss(err) {
 			return nil, err
 		}
 		if err != nil {
 			cfg.Logger.Warn("a version of the line cannot be read", "version", n, "err", err)
 		}
 	}
-	p.heads = []head{{state.Newest, p.line.Counted().Clone(), p.cutOf(state.Newest)}}
+	p.heads = []scoringVersion{{state.Newest, p.line.Counted().Clone(), p.cutOf(state.Newest)}}
 	return p, nil
 }
 
@@ -67,14 +67,14 @@ func (p *Policy) storedState(ctx context.Context) (*gate.LineState, error) {
 			continue
 		}
 		v, err := registry.ReadVersionRecord(ctx, b, model, n)
-		if err != nil && !retry.Lost(err) {
+		if err != nil && !retry.IsDataLoss(err) {
 			return nil, err
 		}
 		if err != nil || v.Lineage != lineage && !v.Outside() {
 			continue
 		}
 		d, err := registry.ReadDecision(ctx, b, model, n)
-		if err != nil && !retry.Lost(err) {
+		if err != nil && !retry.IsDataLoss(err) {
 			return nil, err
 		}
 		var s gate.LineState
@@ -82,7 +82,7 @@ func (p *Policy) storedState(ctx context.Context) (*gate.LineState, error) {
 			continue
 		}
 		if v.Lineage != lineage { // a decision on a challenger may hold the gate state of an earlier job
-			if v, err = registry.ReadVersionRecord(ctx, b, model, s.Newest); retry.Lost(err) || errors.Is(err, tidemill.ErrInvalid) {
+			if v, err = registry.ReadVersionRecord(ctx, b, model, s.Newest); retry.IsDataLoss(err) || errors.Is(err, tidemill.ErrInvalid) {
 				continue
 			} else if err != nil {
 				return nil, err

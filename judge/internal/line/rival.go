@@ -47,7 +47,7 @@ func (p *Policy) refreshRivals(ctx context.Context) error {
 	closeRivals(left)
 	for _, rv := range p.rivals {
 		err := retry.Read(ctx, p.cfg.Logger, "read a rival's champion", func() error { return p.findChampion(ctx, rv, lineages[rv.name]) })
-		if err != nil && !retry.Lost(err) {
+		if err != nil && !retry.IsDataLoss(err) {
 			return err
 		}
 	}
@@ -82,7 +82,7 @@ func (p *Policy) advanceRivals(ctx context.Context) (copied bool, err error) {
 		return false, nil
 	}
 	for _, rv := range p.rivals {
-		if rv.from != nil && rows.Covers(p.line.Counted(), rv.from) {
+		if rv.from != nil && rows.CutCovers(p.line.Counted(), rv.from) {
 			if err := p.loadRival(ctx, rv); err != nil {
 				return false, err
 			}
@@ -101,8 +101,8 @@ func (p *Policy) advanceRivals(ctx context.Context) (copied bool, err error) {
 
 // readRival reads a version of a rival. It returns nil without an error if the version is damaged or gone.
 func (p *Policy) readRival(ctx context.Context, rv *rival, version int64) (*snapshot.VersionFiles, error) {
-	files, err := p.models.ReadOf(ctx, rv.name, version)
-	if retry.Lost(err) {
+	files, err := p.models.ReadModelVersion(ctx, rv.name, version)
+	if retry.IsDataLoss(err) {
 		p.cfg.Logger.Warn("a rival's version cannot be read", "rival", rv.name, "version", version, "err", err)
 		return nil, nil
 	}
@@ -138,7 +138,7 @@ func (p *Policy) copyRival(ctx context.Context, rv *rival) (bool, error) {
 	if files == nil {
 		return false, err
 	}
-	files = files.Flat() // the copy must outlive the rival's files
+	files = files.WithMergedLayers() // the copy must outlive the rival's files
 	v := &files.Version
 	v.Model, v.CopyOf, v.Parent, files.Over = p.cfg.Gate.Model, number, champion, champion
 	err = registry.AddVersion(ctx, p.cfg.Records.Bucket, files)

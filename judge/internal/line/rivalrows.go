@@ -36,7 +36,7 @@ func (p *Policy) inputsOf(ctx context.Context, b, sample tidemill.Batch, live bo
 			continue
 		}
 		if p.windows[hash] == nil {
-			p.windows[hash] = &rows.Windows{}
+			p.windows[hash] = &rows.OtherJobWindows{}
 		}
 		own, err := p.windows[hash].Apply(ctx, p.rows, m, p.line.Counted(), b)
 		if err != nil {
@@ -44,7 +44,7 @@ func (p *Policy) inputsOf(ctx context.Context, b, sample tidemill.Batch, live bo
 		}
 		in.rivals[hash] = sameRows(own, in.Batch)
 	}
-	maps.DeleteFunc(p.windows, func(hash string, w *rows.Windows) bool {
+	maps.DeleteFunc(p.windows, func(hash string, w *rows.OtherJobWindows) bool {
 		_, used := in.rivals[hash]
 		if !used {
 			w.Close()
@@ -69,7 +69,7 @@ func (p *Policy) windowedRivals() []*predict.Model {
 			out = append(out, rv.scorer.Model())
 		}
 	}
-	return slices.DeleteFunc(out, func(m *predict.Model) bool { return m.Memory() == nil })
+	return slices.DeleteFunc(out, func(m *predict.Model) bool { return m.WindowPlan() == nil })
 }
 
 // windowedImports returns the scored imports that have windows which the model's own job lacks. Only exported models have windows.
@@ -106,7 +106,7 @@ func sameRows(b, want tidemill.Batch) arrow.RecordBatch {
 	if found < int(want.Rows.NumRows()) {
 		return nil
 	}
-	return feature.Drop(b.Rows, extra)
+	return feature.DropRows(b.Rows, extra)
 }
 
 // rowsFor returns the rows with the columns that s reads, or nil.

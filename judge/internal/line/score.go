@@ -21,7 +21,7 @@ func (p *Policy) Rows(ctx context.Context, b tidemill.Batch) error {
 	if err := p.findHistory(ctx, b); err != nil { // detect old events before the batch is held, so that live updates stop at once
 		return err
 	}
-	return p.resume(ctx)
+	return p.scoreWaitingBatch(ctx)
 }
 
 // leastHistory returns the number of old rows that make the gate hold versions back. It grows with the job's age, so that a device which
@@ -44,7 +44,7 @@ func (p *Policy) countLive(ctx context.Context, b tidemill.Batch) error {
 		return err
 	}
 	counted := p.line.Counted()[b.Partition]
-	if again := (tidemill.Range{First: max(b.Range.First, rows.At(p.hold.passed, b.Partition)), Next: min(counted, b.Range.Next)}); again.First < again.Next {
+	if again := (tidemill.Range{First: max(b.Range.First, rows.OffsetAt(p.hold.passed, b.Partition)), Next: min(counted, b.Range.Next)}); again.First < again.Next {
 		if err := p.keepAgain(&p.recent, b.Slice(again)); err != nil { // these rows were counted before a restart
 			return err
 		}
@@ -59,7 +59,7 @@ func (p *Policy) countLive(ctx context.Context, b tidemill.Batch) error {
 			}
 		}
 		rng.Next = p.cfg.Relay.SameStateUntil(b.Partition, rng)
-		if err := p.count(ctx, b.Slice(rng), h, true); err != nil {
+		if err := p.scoreAndFeedGate(ctx, b.Slice(rng), h, true); err != nil {
 			return err
 		}
 		rest.First = rng.Next
@@ -69,36 +69,36 @@ func (p *Policy) countLive(ctx context.Context, b tidemill.Batch) error {
 }
 
 // keepAgain adds rows to a list of recent rows without counting them, and releases them.
-func (p *Policy) keepAgain(to *recent, b tidemill.Batch) error {
+func (p *Policy) keepAgain(to *recentRows, b tidemill.Batch) error {
 	b = p.rows.Usable(b)
 	defer b.Rows.Release()
 	s := p.models.Scorer(p.line.Newest().Version)
 	if b.Rows.NumRows() == 0 || s == nil {
 		return nil
 	}
-	labels, weights, err := p.rows.Truth(s, b.Rows)
+	labels, weights, err := p.rows.LabelsAndWeights(s, b.Rows)
 	if err == nil {
-		p.keep(to, scored{Batch: b, labels: labels, weights: weights, baseline: p.rows.Baseline.Losses(labels, weights, len(labels)), answers: map[contender][]float32{}})
+		p.keepRecentBatch(to, labelledBatch{Batch: b, labels: labels, weights: weights, baseline: p.rows.Baseline.Losses(labels, weights, len(labels)), answers: map[contender][]float32{}})
 	}
 	return err
 }
 
-// keep adds a batch to a list of recent rows.
-func (p *Policy) keep(to *recent, s scored) {
+// keepRecentBatch adds a batch to a list of recent rows.
+func (p *Policy) keepRecentBatch(to *recentRows, s labelledBatch) {
 	to.add(s, p.rows.Spec.Label.Type == tidemill.Regression)
-	p.quality.stale = p.quality.stale || p.watches()
+	p.quality.stale = p.quality.stale || p.hasContenders()
 }
 
-// score returns the losses on a batch for the gate. The argument by is the version of the job that answers these rows,
+// batchLosses returns the losses on a batch for the gate. The argument by is the version of the job that answers these rows,
 // and live is false for rows that existed before the first version.
-func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err error) {
+func (p *Policy) batchLosses(in *inputs, by scoringVersion, live bool) (e gate.Answered, err error) {
 	b := in.Batch
 	e = gate.Answered{Partition: b.Partition, Range: b.Range, By: by.version, Live: live, Gap: !live}
 	stored := p.models.Scorer(by.version)
 	if stored == nil || b.Rows.NumRows() == 0 {
 		return e, nil // without losses, the gate skips this range of rows
 	}
-	if e.Labels, e.Weights, err = p.rows.Truth(stored, b.Rows); err != nil {
+	if e.Labels, e.Weights, err = p.rows.LabelsAndWeights(stored, b.Rows); err != nil {
 		return e, err
 	}
 	if len(e.Weights) == 0 {
@@ -107,12 +107,12 @@ func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err err
 	answers := map[contender][]float32{}
 	scoreNewest := func(s *predict.Scorer) {
 		e.Newest, err = p.rows.Losses(s, b.Rows)
-		if live && p.contested() {
+		if live && p.hasChallengers() {
 			answers[contender{job: p.rows.Job}] = in.predict(s)
 		}
 	}
 	e.Updated = live && p.cfg.Relay.WithState(p.cfg.Lineage, b.Partition, b.Range.First, func(state *predict.Scorer, cut tidemill.Cut) {
-		if rows.Covers(cut, by.cut) { // use the live state only if the stored version is not newer and so has not replaced it
+		if rows.CutCovers(cut, by.cut) { // use the live state only if the stored version is not newer and so has not replaced it
 			scoreNewest(state)
 		}
 	})
@@ -138,17 +138,17 @@ func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err err
 	} else {
 		e.Prior = p.rows.Baseline.Losses(e.Labels, e.Weights, 0)
 	}
-	p.keep(&p.recent, scored{Batch: b, labels: e.Labels, weights: e.Weights, baseline: e.Prior, answers: answers})
+	p.keepRecentBatch(&p.recent, labelledBatch{Batch: b, labels: e.Labels, weights: e.Weights, baseline: e.Prior, answers: answers})
 	return e, err
 }
 
-// count scores a batch, passes the losses to the gate, and releases the batch.
-func (p *Policy) count(ctx context.Context, b tidemill.Batch, by head, live bool) error {
+// scoreAndFeedGate scores a batch, passes the losses to the gate, and releases the batch.
+func (p *Policy) scoreAndFeedGate(ctx context.Context, b tidemill.Batch, by scoringVersion, live bool) error {
 	newest := p.line.Newest().Version
 	defer b.Rows.Release()
 	share := 1.0
 	if live {
-		share = p.rows.Share(b)
+		share = p.rows.SampleRate(b)
 	}
 	sample := rows.Sample(b, share)
 	if live {
@@ -159,9 +159,9 @@ func (p *Policy) count(ctx context.Context, b tidemill.Batch, by head, live bool
 	if err != nil {
 		return err
 	}
-	e, err := p.score(in, by, live)
+	e, err := p.batchLosses(in, by, live)
 	if err == nil && share < 1 && len(e.Labels) == int(in.Rows.NumRows()) {
-		e.Unscored, err = p.rows.Unscored(b, in.Batch)
+		e.Unscored, err = p.rows.UnsampledLabels(b, in.Batch)
 	}
 	if err != nil {
 		return err
@@ -216,7 +216,7 @@ func (p *Policy) followGate(newest int64) {
 func (p *Policy) scoreAnchor(in *inputs, e *gate.Answered) (err error) {
 	anchor := p.line.Anchor()
 	s := p.models.Scorer(anchor.Version)
-	if s == nil || in.Range.First < rows.At(anchor.Cut, in.Partition) {
+	if s == nil || in.Range.First < rows.OffsetAt(anchor.Cut, in.Partition) {
 		return nil
 	}
 	if was, is := &s.Model().Spec().Label, &p.rows.Spec.Label; was.Column == is.Column && cmp.Or(was.Type, tidemill.Binary) == cmp.Or(is.Type, tidemill.Binary) {
@@ -230,7 +230,7 @@ func (p *Policy) scoreAnchor(in *inputs, e *gate.Answered) (err error) {
 func (p *Policy) scoreChallengers(in *inputs, e *gate.Answered, answers map[contender][]float32) (err error) {
 	e.Challengers, e.Rivals = map[int64][]float32{}, map[string][]float32{}
 	for _, c := range p.line.Challengers() {
-		if s := p.models.Scorer(c.Version); s != nil && in.Range.First >= rows.At(c.Cut, in.Partition) {
+		if s := p.models.Scorer(c.Version); s != nil && in.Range.First >= rows.OffsetAt(c.Cut, in.Partition) {
 			if e.Challengers[c.Version], err = in.losses(s); err != nil {
 				return err
 			}
@@ -239,7 +239,7 @@ func (p *Policy) scoreChallengers(in *inputs, e *gate.Answered, answers map[cont
 	// Predict with these imports now. predictRecent cannot do it later, because the recent rows lack the imports'
 	// windowed columns.
 	for _, s := range p.windowedImports() {
-		if v := s.Model().Version(); in.Range.First >= rows.At(v.Cut, in.Partition) {
+		if v := s.Model().Version(); in.Range.First >= rows.OffsetAt(v.Cut, in.Partition) {
 			answers[contender{version: v.Number}] = in.predict(s)
 		}
 	}

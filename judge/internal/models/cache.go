@@ -23,24 +23,24 @@ type Cache struct {
 	bucket   *blob.Bucket
 	tables   *snapshot.Cache
 	model    string
-	isolator engine.Isolator
+	isolator engine.IsolatedCompiler
 	log      *slog.Logger
 	scorers  map[int64]*predict.Scorer
 }
 
 // New returns an empty cache. tables and isolator may be nil.
-func New(b *blob.Bucket, tables *snapshot.Cache, model string, isolator engine.Isolator, log *slog.Logger) *Cache {
+func New(b *blob.Bucket, tables *snapshot.Cache, model string, isolator engine.IsolatedCompiler, log *slog.Logger) *Cache {
 	return &Cache{bucket: b, tables: tables, model: model, isolator: isolator, log: log, scorers: map[int64]*predict.Scorer{}}
 }
 
 // Read reads a version from the store, and retries transient errors. Any other error means that its files are damaged or gone.
 func (c *Cache) Read(ctx context.Context, version int64) (*snapshot.VersionFiles, error) {
-	return c.ReadOf(ctx, c.model, version)
+	return c.ReadModelVersion(ctx, c.model, version)
 }
 
-// ReadOf reads a version of the named model from the store, and retries transient errors. The model need not be the one
+// ReadModelVersion reads a version of the named model from the store, and retries transient errors. The model need not be the one
 // that the cache belongs to.
-func (c *Cache) ReadOf(ctx context.Context, model string, version int64) (files *snapshot.VersionFiles, err error) {
+func (c *Cache) ReadModelVersion(ctx context.Context, model string, version int64) (files *snapshot.VersionFiles, err error) {
 	err = retry.Read(ctx, c.log, "read a version", func() (err error) {
 		files, err = c.tables.Read(ctx, c.bucket, model, version)
 		return err
@@ -50,7 +50,7 @@ func (c *Cache) ReadOf(ctx context.Context, model string, version int64) (files 
 
 // Open loads a version without caching it. The caller closes the result.
 func (c *Cache) Open(files *snapshot.VersionFiles) (*predict.Model, error) {
-	return predict.LoadIn(files, c.isolator)
+	return predict.LoadIsolated(files, c.isolator)
 }
 
 // Load caches a version without checking it.
@@ -64,7 +64,7 @@ func (c *Cache) Load(files *snapshot.VersionFiles) error {
 
 // Admit checks a version, and caches it if it loads.
 func (c *Cache) Admit(files *snapshot.VersionFiles) gate.Mechanics {
-	checks, m := Examine(files, c.isolator)
+	checks, m := LoadAndCheck(files, c.isolator)
 	if m != nil {
 		c.put(files.Version.Number, m)
 	}
@@ -107,11 +107,11 @@ func (c *Cache) Clear() {
 	clear(c.scorers)
 }
 
-// Examine loads a version as serving does, and makes the checks that need no rows. The model is nil if the version does not load;
+// LoadAndCheck loads a version as serving does, and makes the checks that need no rows. The model is nil if the version does not load;
 // otherwise the caller closes it.
-func Examine(files *snapshot.VersionFiles, isolator engine.Isolator) (gate.Mechanics, *predict.Model) {
+func LoadAndCheck(files *snapshot.VersionFiles, isolator engine.IsolatedCompiler) (gate.Mechanics, *predict.Model) {
 	checks := gate.Mechanics{Integrity: gate.FindingOf(nil)}
-	m, err := predict.LoadIn(files, isolator)
+	m, err := predict.LoadIsolated(files, isolator)
 	if err == nil {
 		if err = m.Warm(); err != nil {
 			m.Close()
@@ -121,9 +121,9 @@ func Examine(files *snapshot.VersionFiles, isolator engine.Isolator) (gate.Mecha
 	if err != nil {
 		return checks, nil
 	}
-	checks.Finite = gate.FindingOf(m.Finite())
-	rows, diff, err := m.Parity()
-	checks.ParityRows, checks.ParityDiff, checks.ParityTolerance = rows, diff, predict.Tolerance(m.Spec())
+	checks.Finite = gate.FindingOf(m.CheckFinite())
+	rows, diff, err := m.CheckProbeRows()
+	checks.ParityRows, checks.ParityDiff, checks.ParityTolerance = rows, diff, predict.ProbeTolerance(m.Spec())
 	if err != nil {
 		checks.Loads = gate.FindingOf(err)
 	}

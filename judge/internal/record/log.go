@@ -36,12 +36,12 @@ type Log struct {
 
 // Champions returns the model's chain of champion records.
 func (l *Log) Champions() *snapshot.Chain {
-	c, _ := registry.Champions(l.Bucket, l.Model) // cannot fail, because the judge has validated the model's name
+	c, _ := registry.ChampionChain(l.Bucket, l.Model) // cannot fail, because the judge has validated the model's name
 	return c
 }
 
 // Store writes the outcomes of one step of rule. baseline supplies the constant that serves after a withdrawal.
-func (l *Log) Store(ctx context.Context, rule gate.Rule, outs []gate.Outcome, baseline *predict.Constant) error {
+func (l *Log) Store(ctx context.Context, rule gate.Rule, outs []gate.Outcome, baseline *predict.ConstantBaseline) error {
 	for _, o := range outs {
 		if o.Decision.Decision == tidemill.Held {
 			was, err := registry.ReadDecision(ctx, l.Bucket, l.Model, o.Decision.Version)
@@ -54,7 +54,7 @@ func (l *Log) Store(ctx context.Context, rule gate.Rule, outs []gate.Outcome, ba
 		}
 		if c := o.Champion; c != nil {
 			if c.Kind == gate.KindWithdraw {
-				c.Constant = l.ConstantFor(ctx, c.Version, baseline)
+				c.Constant = l.BaselineForVersion(ctx, c.Version, baseline)
 			}
 			if err := l.appendChampion(ctx, c); err != nil {
 				return err
@@ -94,8 +94,8 @@ func (l *Log) storeDecision(ctx context.Context, rule gate.Rule, o *gate.Outcome
 	return nil
 }
 
-// ConstantFor returns the baseline's prediction in the shape of a withdrawn version, which may lack classes that were added later.
-func (l *Log) ConstantFor(ctx context.Context, version int64, baseline *predict.Constant) []float32 {
+// BaselineForVersion returns the baseline's prediction in the shape of a withdrawn version, which may lack classes that were added later.
+func (l *Log) BaselineForVersion(ctx context.Context, version int64, baseline *predict.ConstantBaseline) []float32 {
 	values := baseline.Values()
 	if len(values) == 1 {
 		return values
@@ -128,7 +128,7 @@ func withServed(rule gate.Rule, evidence []tidemill.Check) []tidemill.Check {
 	u := numtext.LossUnit{Regression: served != nil && served.Regression}
 	return append(slices.Clip(evidence), tidemill.Check{
 		Name: quality.CheckServed, Status: gate.Passed,
-		Detail: fmt.Sprintf("since the previous decision, the %s of served predictions was %.4g over %d rows; the constant baseline had %.4g", u.Mean(), u.Of(l.Loss), l.Rows, u.Of(l.Constant)),
+		Detail: fmt.Sprintf("since the previous decision, the %s of served predictions was %.4g over %d rows; the constant baseline had %.4g", u.Mean(), u.ConvertLoss(l.Loss), l.Rows, u.ConvertLoss(l.Constant)),
 		Values: map[string]float64{"version": float64(l.Version), "rows": float64(l.Rows), "loss": l.Loss, "constant_loss": l.Constant},
 	})
 }
@@ -200,7 +200,7 @@ func (l *Log) lastPublished(ctx context.Context, rec *tidemill.Champion) (versio
 	}
 	for _, n := range numbers {
 		d, err := registry.ReadDecision(ctx, l.Bucket, l.Model, n)
-		if err != nil && !retry.Lost(err) {
+		if err != nil && !retry.IsDataLoss(err) {
 			return 0, err
 		}
 		if err == nil && d.Decision == tidemill.Published && d.At.After(at) {
@@ -210,8 +210,8 @@ func (l *Log) lastPublished(ctx context.Context, rec *tidemill.Champion) (versio
 	return version, nil
 }
 
-// Retire removes the files of old versions, as the model's job does while it runs. keep is the job's serve.keep.
-func (l *Log) Retire(ctx context.Context, keep int) {
+// RemoveOldVersions removes the files of old versions, as the model's job does while it runs. keep is the job's serve.keep.
+func (l *Log) RemoveOldVersions(ctx context.Context, keep int) {
 	gone, err := registry.Retirable(ctx, l.Bucket, l.Model, tidemill.KeepVersions, max(2, keep))
 	for _, n := range gone {
 		err = errors.Join(err, registry.RetireVersion(ctx, l.Bucket, l.Model, n, l.Member, time.Now()))
@@ -224,11 +224,11 @@ func (l *Log) Retire(ctx context.Context, keep int) {
 
 // Labels returns the labels of each version of a model, in alphabetical order.
 func Labels(ctx context.Context, b *blob.Bucket, model string) (map[int64][]string, error) {
-	c, err := registry.LabelChain(b, model)
+	c, err := registry.VersionLabelChain(b, model)
 	if err != nil {
 		return nil, err
 	}
-	rec, err := registry.ReadLabels(ctx, c)
+	rec, err := registry.ReadVersionLabels(ctx, c)
 	if err != nil && !errors.Is(err, tidemill.ErrCorrupt) {
 		return nil, err
 	}

@@ -26,5 +26,5 @@ func readChampion(ctx context.Context, b *blob.Bucket, model string, seen int64)
 	if err != nil {
 		return rec, false, err
 	}
-	return rec, delta.Wanted(&m.Spec.Gate), nil
+	return rec, delta.AllowedByGate(&m.Spec.Gate), nil
 }

@@ -19,14 +19,14 @@ func (r *Relay) signal() {
 	r.wakeup = make(chan struct{})
 }
 
-// wanted reports whether deltas have a receiver. The caller holds r.mu.
-func (r *Relay) wanted() bool { return r.followers > 0 || r.judging.Wanted }
+// hasReceiver reports whether deltas have a receiver. The caller holds r.mu.
+func (r *Relay) hasReceiver() bool { return r.followers > 0 || r.judging.Wanted }
 
-// Wanted waits until deltas have a receiver, or ctx ends.
-func (r *Relay) Wanted(ctx context.Context) error {
+// WaitForReceiver waits until deltas have a receiver, or ctx ends.
+func (r *Relay) WaitForReceiver(ctx context.Context) error {
 	for {
 		r.mu.Lock()
-		wanted, news := r.wanted(), r.wakeup
+		wanted, news := r.hasReceiver(), r.wakeup
 		r.mu.Unlock()
 		if wanted {
 			return nil
@@ -47,13 +47,13 @@ func (r *Relay) Follow(ctx context.Context, trained func() error, f func(*delta.
 	r.followers++
 	r.signal()
 	r.mu.Unlock()
-	defer r.leave()
+	defer r.removeFollower()
 	check := time.NewTicker(followCheck)
 	defer check.Stop()
 	for sent := int64(0); ; {
 		r.passWithheld(ctx)
 		r.mu.Lock()
-		next, err := r.since(sent)
+		next, err := r.mergedDeltasSince(sent)
 		passed, news := r.passed, r.wakeup
 		r.mu.Unlock()
 		if err != nil {
@@ -72,7 +72,7 @@ func (r *Relay) Follow(ctx context.Context, trained func() error, f func(*delta.
 			if err := trained(); err != nil {
 				return err
 			}
-			if sent > 0 && r.discarded() {
+			if sent > 0 && r.hasNoServableDelta() {
 				return fmt.Errorf("the deltas of model %s were discarded: %w", r.cfg.Model, tidemill.ErrConflict)
 			}
 		case <-ctx.Done():
@@ -81,24 +81,24 @@ func (r *Relay) Follow(ctx context.Context, trained func() error, f func(*delta.
 	}
 }
 
-// discarded reports whether no buffered delta may serve.
-func (r *Relay) discarded() bool {
+// hasNoServableDelta reports whether no buffered delta may serve.
+func (r *Relay) hasNoServableDelta() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.pieces) == 0 || r.pieces[0].last > r.passed
 }
 
-// leave removes a follower.
-func (r *Relay) leave() {
+// removeFollower removes a follower.
+func (r *Relay) removeFollower() {
 	r.mu.Lock()
 	r.followers--
 	r.mu.Unlock()
 	r.freeIfUnwanted()
 }
 
-// since merges the deltas that may serve and are newer than the given delta number. It returns nil if there are none.
+// mergedDeltasSince merges the deltas that may serve and are newer than the given delta number. It returns nil if there are none.
 // The caller holds r.mu.
-func (r *Relay) since(sent int64) (*delta.Delta, error) {
+func (r *Relay) mergedDeltasSince(sent int64) (*delta.Delta, error) {
 	var all *delta.Delta
 	for _, p := range slices.Backward(r.pieces) { // merge newest first, so that the older and larger pieces are copied less often
 		if p.last <= sent || p.last > r.passed {
@@ -109,7 +109,7 @@ func (r *Relay) since(sent int64) (*delta.Delta, error) {
 			continue
 		}
 		var err error
-		if all, err = p.Then(all); err != nil {
+		if all, err = p.Merge(all); err != nil {
 			return nil, err
 		}
 	}

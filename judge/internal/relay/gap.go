@@ -15,8 +15,8 @@ import (
 // first replica came late, a delta was missed, or the job has a new leader. The deltas then begin at a later snapshot,
 // from which the missing parameter rows are read.
 
-// limit returns the maximum size in bytes of the changes that live updates carry on top of a version.
-func limit(m *snapshot.VersionManifest) int64 {
+// maxDeltaBytes returns the maximum size in bytes of the changes that live updates carry on top of a version.
+func maxDeltaBytes(m *snapshot.VersionManifest) int64 {
 	switch size := m.Weights(); {
 	case m.Format != snapshot.ThinFormat || m.Spec.Gate.Every > 0:
 		return delta.MaxBytes
@@ -28,7 +28,7 @@ func limit(m *snapshot.VersionManifest) int64 {
 	return delta.MaxThinBytes
 }
 
-func (b *base) tooLarge() error {
+func (b *baseVersion) tooLarge() error {
 	return fmt.Errorf("more than %d MiB of weights have changed since that version; live updates resume with the next one", b.limit>>20)
 }
 
@@ -63,11 +63,11 @@ func (r *Relay) closeGap(ctx context.Context, d *delta.Delta) error {
 	r.mu.Unlock()
 	b := &r.base
 	switch {
-	case !d.Fits(b.lineage, b.classes) || !b.serves && !b.shadow:
+	case !d.CanUpdate(b.lineage, b.classes) || !b.serves && !b.shadow:
 		return r.setGap(nil)
 	case len(pieces) == 0: // the newest delta alone exceeded the size limit
 		return r.setGap(b.tooLarge())
-	case delta.Between(pieces[0].From, b.cut, b.cut):
+	case delta.IsCutBetween(pieces[0].From, b.cut, b.cut):
 		return r.setGap(nil)
 	}
 	if r.Gap() == "" {
@@ -90,25 +90,25 @@ func (r *Relay) closeGap(ctx context.Context, d *delta.Delta) error {
 	if err != nil {
 		return r.setGap(err)
 	}
-	bridge := &delta.Delta{Facts: delta.Facts{Generation: pieces[at].Generation, From: b.cut, Cut: m.Cut}}
+	bridge := &delta.Delta{Metadata: delta.Metadata{Generation: pieces[at].Generation, From: b.cut, Cut: m.Cut}}
 	for _, c := range changes {
 		bridge.Tables = append(bridge.Tables, delta.Table{Dim: c.Dim, IDs: c.IDs, Weights: c.Values, Gone: c.Gone})
 	}
-	joined, err := bridge.Then(pieces[at].Delta)
+	joined, err := bridge.Merge(pieces[at].Delta)
 	if err != nil {
 		return r.setGap(err)
 	}
 	r.mu.Lock()
-	r.pieces = append([]piece{{joined, pieces[at].last, b.version}}, pieces[at+1:]...)
+	r.pieces = append([]mergedDelta{{joined, pieces[at].last, b.version}}, pieces[at+1:]...)
 	r.mu.Unlock()
 	return r.setGap(nil)
 }
 
 // snapshotWithin returns the newest snapshot at which one of the buffered deltas (pieces) starts, and the index of that
 // piece.
-func (r *Relay) snapshotWithin(ctx context.Context, pieces []piece) (*snapshot.Manifest, int, error) {
+func (r *Relay) snapshotWithin(ctx context.Context, pieces []mergedDelta) (*snapshot.Manifest, int, error) {
 	newest := pieces[len(pieces)-1]
-	chain, err := snapshot.Snapshots(r.cfg.Bucket, newest.Job)
+	chain, err := snapshot.ManifestChain(r.cfg.Bucket, newest.Job)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -118,10 +118,10 @@ func (r *Relay) snapshotWithin(ctx context.Context, pieces []piece) (*snapshot.M
 		if m, err = snapshot.ReadManifest(ctx, chain, n); err != nil || m.Fence != nil || m.Lineage != newest.Lineage {
 			continue
 		}
-		if at := slices.IndexFunc(pieces, func(p piece) bool { return p.Follows(0, m.Cut) }); at >= 0 {
+		if at := slices.IndexFunc(pieces, func(p mergedDelta) bool { return p.CanApplyAt(0, m.Cut) }); at >= 0 {
 			return m, at, nil
 		}
-		if delta.Between(nil, m.Cut, newest.Cut) { // this snapshot and all older ones lie before all pieces
+		if delta.IsCutBetween(nil, m.Cut, newest.Cut) { // this snapshot and all older ones lie before all pieces
 			break
 		}
 	}

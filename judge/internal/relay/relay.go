@@ -23,8 +23,8 @@ import (
 type Config struct {
 	Bucket   *blob.Bucket
 	Model    string
-	Tables   *snapshot.Cache // cache of tables shared within the process; may be nil
-	Isolator engine.Isolator // runs engines that may crash in a child process; may be nil
+	Tables   *snapshot.Cache         // cache of tables shared within the process; may be nil
+	Isolator engine.IsolatedCompiler // runs engines that may crash in a child process; may be nil
 	Logger   *slog.Logger
 	GapBegan func() // called when the deltas no longer reach back to the base version; may be nil
 }
@@ -36,7 +36,7 @@ type Relay struct {
 	changed atomic.Bool // whether the champion record or the shadow version has changed since Relay.base was read
 
 	work       sync.Mutex // guards the following fields up to the mutex mu; lock it before mu
-	base       base
+	base       baseVersion
 	stored     *predict.Model // the loaded stored version, either the base version or an earlier one; may be nil
 	state      *predict.Model // the base version with all deltas applied; nil if it has to be loaded
 	generation uint64         // the job generation that Relay.state belongs to
@@ -46,11 +46,11 @@ type Relay struct {
 	lastErr    string         // the last error that was logged
 
 	mu        sync.Mutex // guards the remaining fields
-	judging   Judging
+	judging   LocalJudge
 	trained   tidemill.Cut  // the cut of Relay.state, indexed by the topic's partitions
 	read      tidemill.Cut  // the judge has read the rows before this cut
 	followers int           // the number of running calls of Follow
-	pieces    []piece       // the buffered deltas; each continues the previous one
+	pieces    []mergedDelta // the buffered deltas; each continues the previous one
 	seq       int64         // the number of the newest delta
 	passed    int64         // the number of the newest delta that may serve
 	expected  []float32     // the predictions for the probe rows after the newest delta that may serve
@@ -58,22 +58,22 @@ type Relay struct {
 	wakeup    chan struct{} // closed and replaced to wake Wanted and Follow
 }
 
-// piece is one or more merged deltas.
-type piece struct {
+// mergedDelta is one or more merged deltas.
+type mergedDelta struct {
 	*delta.Delta
 	last int64 // the number of the newest delta in the piece
 	over int64 // the base version at the time the deltas arrived
 }
 
-// base is the stored version that deltas are applied to.
-type base struct {
+// baseVersion is the stored version that deltas are applied to.
+type baseVersion struct {
 	record   int64 // the number of the champion record
 	version  int64
 	snapshot int64  // the snapshot from which the version was made
 	limit    int64  // the bound on the buffered deltas, in bytes
 	lineage  string // the version's lineage; empty for an import or a rival's copy
 	classes  int    // the length of the version's label.classes
-	shadow   bool   // whether the version does not serve but has its live updates scored (Judging.Shadow)
+	shadow   bool   // whether the version does not serve but has its live updates scored (LocalJudge.Shadow)
 	cut      tidemill.Cut
 	before   tidemill.Cut // the cut of the previous base version
 	serves   bool         // whether deltas on top of the version may serve
@@ -86,7 +86,7 @@ const baseLasts = 500 * time.Millisecond
 
 // New returns the relay of a model.
 func New(cfg Config) *Relay {
-	return &Relay{cfg: cfg, base: base{limit: delta.MaxThinBytes}, wakeup: make(chan struct{})}
+	return &Relay{cfg: cfg, base: baseVersion{limit: delta.MaxThinBytes}, wakeup: make(chan struct{})}
 }
 
 // ChampionChanged notifies the relay that this process has written a champion record.
@@ -104,7 +104,7 @@ func (r *Relay) Add(ctx context.Context, d *delta.Delta) {
 	defer r.work.Unlock()
 	err := r.refreshBase(ctx)
 	r.buffer(d)
-	err = errors.Join(err, r.closeGap(ctx, d), r.forward(ctx, d))
+	err = errors.Join(err, r.closeGap(ctx, d), r.applyNewestDelta(ctx, d))
 	trouble := ""
 	if err != nil && ctx.Err() == nil {
 		if trouble = err.Error(); trouble != r.lastErr {
@@ -146,7 +146,7 @@ func (r *Relay) refreshBase(ctx context.Context) error {
 			return err
 		}
 		v := &m.Version
-		b.limit, b.classes = limit(m), len(m.Spec.Label.Classes)
+		b.limit, b.classes = maxDeltaBytes(m), len(m.Spec.Label.Classes)
 		b.version, b.snapshot, b.lineage, b.cut, b.before = version, v.Snapshot, v.Lineage, v.Cut, b.cut
 		if v.Outside() {
 			b.lineage = ""
@@ -167,16 +167,16 @@ func (r *Relay) buffer(d *delta.Delta) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.seq++
-	if n := len(r.pieces); n > 0 && (d.Lineage != r.pieces[n-1].Lineage || !d.Follows(r.pieces[n-1].Generation, r.pieces[n-1].Cut)) {
+	if n := len(r.pieces); n > 0 && (d.Lineage != r.pieces[n-1].Lineage || !d.CanApplyAt(r.pieces[n-1].Generation, r.pieces[n-1].Cut)) {
 		r.pieces = nil
 	}
 	// A replica may still have the previous base, and needs the deltas after it.
-	for len(r.pieces) > 0 && r.base.before != nil && delta.Between(nil, r.pieces[0].Cut, r.base.before) {
+	for len(r.pieces) > 0 && r.base.before != nil && delta.IsCutBetween(nil, r.pieces[0].Cut, r.base.before) {
 		r.pieces = r.pieces[1:]
 	}
-	r.pieces = append(r.pieces, piece{d, r.seq, r.base.version})
+	r.pieces = append(r.pieces, mergedDelta{d, r.seq, r.base.version})
 	for len(r.pieces) > 0 && bytesOf(r.pieces) > r.base.limit {
-		if delta.Between(nil, r.pieces[0].Cut, r.base.cut) { // only replicas that still have the previous base version need this piece
+		if delta.IsCutBetween(nil, r.pieces[0].Cut, r.base.cut) { // only replicas that still have the previous base version need this piece
 			r.pieces = r.pieces[1:]
 			continue
 		}
@@ -187,7 +187,7 @@ func (r *Relay) buffer(d *delta.Delta) {
 }
 
 // bytesOf returns the size of the table rows in pieces.
-func bytesOf(pieces []piece) (n int64) {
+func bytesOf(pieces []mergedDelta) (n int64) {
 	for _, p := range pieces {
 		for _, t := range p.Tables {
 			n += 8*int64(len(t.IDs)+len(t.Gone)) + 4*int64(len(t.Weights))
@@ -204,26 +204,26 @@ func (r *Relay) merge() {
 		if a.over != b.over || (a.last > r.passed) != (b.last > r.passed) || a.Rows() > 2*b.Rows() {
 			return
 		}
-		both, err := a.Then(b.Delta)
+		both, err := a.Merge(b.Delta)
 		if err != nil {
 			return
 		}
-		r.pieces = append(r.pieces[:n-3], piece{both, b.last, b.over}, r.pieces[n-1])
+		r.pieces = append(r.pieces[:n-3], mergedDelta{both, b.last, b.over}, r.pieces[n-1])
 	}
 }
 
-// forward applies the newest delta to r.state and checks the result. Followers get the delta if it may serve. The
+// applyNewestDelta applies the newest delta to r.state and checks the result. Followers get the delta if it may serve. The
 // caller holds r.work.
-func (r *Relay) forward(ctx context.Context, d *delta.Delta) (err error) {
+func (r *Relay) applyNewestDelta(ctx context.Context, d *delta.Delta) (err error) {
 	var next *predict.Model
-	continues := r.state != nil && d.Lineage == r.state.Version().Lineage && d.Follows(r.generation, r.state.Version().Cut)
+	continues := r.state != nil && d.Lineage == r.state.Version().Lineage && d.CanApplyAt(r.generation, r.state.Version().Cut)
 	if continues {
-		next, err = r.state.With(d, r.newerBase(ctx))
-	} else if d.Fits(r.base.lineage, r.base.classes) {
-		next, err = r.load(ctx)
+		next, err = r.state.WithDelta(d, r.newerBase(ctx))
+	} else if d.CanUpdate(r.base.lineage, r.base.classes) {
+		next, err = r.loadWithDeltas(ctx)
 	}
 	if next != nil {
-		if r.answers, err = probe(next); err != nil {
+		if r.answers, err = predictProbeRows(next); err != nil {
 			next.Close()
 			next = nil
 		}
@@ -236,15 +236,15 @@ func (r *Relay) forward(ctx context.Context, d *delta.Delta) (err error) {
 	if next != nil {
 		r.state, r.generation = next, d.Generation
 		r.pushState()
-		r.pass()
+		r.publishNewestDelta()
 	}
 	r.merge()
 	return err
 }
 
-// pass makes the model with the newest delta applied available to score further rows, and releases that delta to the
+// publishNewestDelta makes the model with the newest delta applied available to score further rows, and releases that delta to the
 // replicas if it may serve. The caller holds r.work and r.mu.
-func (r *Relay) pass() {
+func (r *Relay) publishNewestDelta() {
 	if r.state == nil {
 		return
 	}
@@ -268,7 +268,7 @@ func (r *Relay) passWithheld(ctx context.Context) {
 	if r.refreshBase(ctx) == nil { // after an error, the next delta tries again
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.pass()
+		r.publishNewestDelta()
 	}
 }
 
@@ -284,7 +284,7 @@ func (r *Relay) loadBase(ctx context.Context) (*predict.Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, err := predict.LoadIn(files, r.cfg.Isolator)
+	m, err := predict.LoadIsolated(files, r.cfg.Isolator)
 	if err != nil {
 		return nil, err
 	}
@@ -325,16 +325,16 @@ func (r *Relay) newerBase(ctx context.Context) *predict.Model {
 	return m
 }
 
-// load returns the base version with the buffered deltas applied. It returns nil if there is a gap between the version
+// loadWithDeltas returns the base version with the buffered deltas applied. It returns nil if there is a gap between the version
 // and the deltas. The caller holds r.work.
-func (r *Relay) load(ctx context.Context) (*predict.Model, error) {
+func (r *Relay) loadWithDeltas(ctx context.Context) (*predict.Model, error) {
 	r.mu.Lock()
 	pieces := r.pieces
 	r.mu.Unlock()
-	for len(pieces) > 0 && delta.Between(nil, pieces[0].Cut, r.base.cut) { // the base version already includes this piece
+	for len(pieces) > 0 && delta.IsCutBetween(nil, pieces[0].Cut, r.base.cut) { // the base version already includes this piece
 		pieces = pieces[1:]
 	}
-	if len(pieces) == 0 || !pieces[0].Follows(0, r.base.cut) {
+	if len(pieces) == 0 || !pieces[0].CanApplyAt(0, r.base.cut) {
 		return nil, nil
 	}
 	stored, err := r.loadBase(ctx)
@@ -344,7 +344,7 @@ func (r *Relay) load(ctx context.Context) (*predict.Model, error) {
 			break
 		}
 		prev := state
-		state, err = prev.With(p.Delta, nil)
+		state, err = prev.WithDelta(p.Delta, nil)
 		if prev != stored {
 			prev.Close()
 		}
@@ -352,9 +352,9 @@ func (r *Relay) load(ctx context.Context) (*predict.Model, error) {
 	return state, err
 }
 
-// probe returns a model's predictions for its probe rows, or an error if they or its weights are not finite.
-func probe(m *predict.Model) ([]float32, error) {
-	if err := m.Finite(); err != nil {
+// predictProbeRows returns a model's predictions for its probe rows, or an error if they or its weights are not finite.
+func predictProbeRows(m *predict.Model) ([]float32, error) {
+	if err := m.CheckFinite(); err != nil {
 		return nil, fmt.Errorf("%w: %v", tidemill.ErrCorrupt, err)
 	}
 	rows, err := m.Probe()

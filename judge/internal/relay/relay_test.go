@@ -3,14 +3,14 @@ package relay
 import "testing"
 
 // A replica may subscribe after a version has become the champion, but while the judge still lists it as not serving
-// (Judging.Shadow). The replica must be woken when that changes, or it would lack the live updates until the next
+// (LocalJudge.Shadow). The replica must be woken when that changes, or it would lack the live updates until the next
 // delta.
 func TestEndOfShadowWakesFollowers(t *testing.T) {
 	r := New(Config{Model: "m"})
-	r.SetJudging(Judging{Shadow: 3, Wanted: true})
+	r.SetJudging(LocalJudge{Shadow: 3, Wanted: true})
 	r.changed.Store(false)
 	news := r.wakeup
-	r.SetJudging(Judging{Wanted: true})
+	r.SetJudging(LocalJudge{Wanted: true})
 	select {
 	case <-news:
 	default:

@@ -22,8 +22,8 @@ type liveState struct {
 // maxStates bounds the number of states that are kept for a judge that has fallen behind.
 const maxStates = 8
 
-// Judging describes the judge of the model in this process. The zero value means that there is none.
-type Judging struct {
+// LocalJudge describes the judge of the model in this process. The zero value means that there is none.
+type LocalJudge struct {
 	Counted tidemill.Cut // the judge has scored the rows before this cut
 	// Shadow is the newest version of the job if it does not serve, and otherwise 0. Deltas are then applied to this version and scored as
 	// if they served, so that the job's versions can prove themselves.
@@ -32,7 +32,7 @@ type Judging struct {
 }
 
 // SetJudging replaces the description of the judge.
-func (r *Relay) SetJudging(j Judging) {
+func (r *Relay) SetJudging(j LocalJudge) {
 	r.mu.Lock()
 	was := r.judging
 	if j.Counted != nil {
@@ -59,7 +59,7 @@ func (r *Relay) freeIfUnwanted() {
 	defer r.work.Unlock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.wanted() {
+	if !r.hasReceiver() {
 		r.dropStates()
 		r.closeBase()
 		r.gap = ""
@@ -86,7 +86,7 @@ func (r *Relay) pushState() {
 		r.dropState(n - 1)
 	}
 	r.states = append(r.states, liveState{scorer: r.state.NewScorer(), cut: r.trained})
-	for len(r.states) > 2 && (r.judging.Counted == nil || rows.Covers(r.judging.Counted, r.states[1].from)) {
+	for len(r.states) > 2 && (r.judging.Counted == nil || rows.CutCovers(r.judging.Counted, r.states[1].from)) {
 		r.dropState(0)
 	}
 	if len(r.states) > maxStates { // drop a state such that the remaining ones stay about evenly spaced
@@ -114,8 +114,8 @@ func (r *Relay) dropStates() {
 	r.state, r.generation, r.trained = nil, 0, nil
 }
 
-// Trained returns the cut of the newest state in the topic, or nil if there is none. The caller must not change it.
-func (r *Relay) Trained() tidemill.Cut {
+// TrainedCut returns the cut of the newest state in the topic, or nil if there is none. The caller must not change it.
+func (r *Relay) TrainedCut() tidemill.Cut {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.trained
@@ -126,7 +126,7 @@ func (r *Relay) SameStateUntil(partition int, rng tidemill.Range) int64 {
 	r.work.Lock()
 	defer r.work.Unlock()
 	for _, s := range r.states {
-		if from := rows.At(s.from, partition); from > rng.First {
+		if from := rows.OffsetAt(s.from, partition); from > rng.First {
 			return min(from, rng.Next)
 		}
 	}
@@ -141,7 +141,7 @@ func (r *Relay) WithState(lineage string, partition int, offset int64, f func(s 
 	r.work.Lock()
 	defer r.work.Unlock()
 	for _, s := range slices.Backward(r.states) {
-		if s.from != nil && rows.At(s.from, partition) <= offset && s.scorer.Model().Version().Lineage == lineage {
+		if s.from != nil && rows.OffsetAt(s.from, partition) <= offset && s.scorer.Model().Version().Lineage == lineage {
 			f(s.scorer, s.cut)
 			return true
 		}

@@ -19,7 +19,7 @@ const baselineRows = 10_000
 // cut.
 func (r *Reader) ResetBaseline(ctx context.Context, v *snapshot.VersionFiles) error {
 	outputs := max(1, len(r.Spec.Label.Classes))
-	m, err := r.snapshotOf(ctx, &v.Version)
+	m, err := r.newestSnapshot(ctx, &v.Version)
 	if err != nil {
 		return err
 	}
@@ -31,7 +31,7 @@ func (r *Reader) ResetBaseline(ctx context.Context, v *snapshot.VersionFiles) er
 		r.learned = r.Pad(m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins))
 	}
 	if m != nil && len(m.Metrics) > 0 {
-		values, weight := m.Prior(outputs)
+		values, weight := m.BaselinePrediction(outputs)
 		r.Baseline = predict.NewConstant(&r.Spec, values, weight)
 		return nil
 	}
@@ -71,11 +71,11 @@ func (r *Reader) RewindBaseline(ctx context.Context, v *snapshot.VersionFiles) e
 		return nil
 	}
 	if r.Spec.Weight != "" { // a version does not record the total weight of its rows
-		m, err := r.snapshotOf(ctx, &v.Version)
+		m, err := r.newestSnapshot(ctx, &v.Version)
 		if err != nil || m == nil || m.Examples == 0 {
 			return err
 		}
-		_, all := m.Prior(len(own))
+		_, all := m.BaselinePrediction(len(own))
 		weight *= all / float64(m.Examples)
 	}
 	r.Baseline, r.learned = predict.NewConstant(&r.Spec, own, weight), r.Floor.Clone()
@@ -94,17 +94,17 @@ func (r *Reader) BaselineLosses(b tidemill.Batch, labels, weights []float32) []f
 	return r.Baseline.Losses(labels, weights, known)
 }
 
-// snapshotOf returns the newest snapshot of a version's lineage, or nil.
-func (r *Reader) snapshotOf(ctx context.Context, v *tidemill.Version) (*snapshot.Manifest, error) {
+// newestSnapshot returns the newest snapshot of a version's lineage, or nil.
+func (r *Reader) newestSnapshot(ctx context.Context, v *tidemill.Version) (*snapshot.Manifest, error) {
 	if snapshot.CheckName("job", v.Job) != nil {
 		return nil, nil
 	}
-	chain, err := snapshot.Snapshots(r.cfg.Bucket, v.Job)
+	chain, err := snapshot.ManifestChain(r.cfg.Bucket, v.Job)
 	if err != nil {
 		return nil, err
 	}
-	_, m, err := snapshot.Latest(ctx, chain)
-	if err != nil && !retry.Lost(err) {
+	_, m, err := snapshot.LatestRecordNumber(ctx, chain)
+	if err != nil && !retry.IsDataLoss(err) {
 		return nil, err
 	}
 	if m != nil && m.Lineage != v.Lineage {

@@ -22,10 +22,10 @@ func (r *Reader) otherClasses(s *predict.Scorer) bool {
 	return r.plan != nil && own.Column == job.Column && (classes.Extends(job.Classes, own.Classes) || classes.Extends(own.Classes, job.Classes))
 }
 
-// Truth returns the labels and weights of rows that are usable for the job. Unlike s.Truth, it uses the job's classes.
-func (r *Reader) Truth(s *predict.Scorer, rec arrow.RecordBatch) (labels, weights []float32, err error) {
+// LabelsAndWeights returns the labels and weights of rows that are usable for the job. Unlike s.Truth, it uses the job's classes.
+func (r *Reader) LabelsAndWeights(s *predict.Scorer, rec arrow.RecordBatch) (labels, weights []float32, err error) {
 	if !r.otherClasses(s) {
-		return s.Truth(rec)
+		return s.LabelsAndWeights(rec)
 	}
 	var in engine.Inputs
 	if err := r.plan.Labels(&in, rec); err != nil {
@@ -48,7 +48,7 @@ func (r *Reader) Losses(s *predict.Scorer, rec arrow.RecordBatch) ([]float32, er
 	if !r.otherClasses(s) {
 		return s.Losses(nil, rec)
 	}
-	labels, _, err := r.Truth(s, rec)
+	labels, _, err := r.LabelsAndWeights(s, rec)
 	if err != nil {
 		return nil, err
 	}

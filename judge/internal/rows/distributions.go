@@ -5,12 +5,12 @@ import "github.com/tidemill/tidemill/internal/wire"
 // maxDistributions bounds the size of the model's lease, which carries the distributions.
 const maxDistributions = 24
 
-// Distributions returns the distributions behind the current drift alarms, in the order of Notices. Any goroutine may call it.
-func (r *Reader) Distributions() (out []wire.Distribution) {
-	for _, m := range []*monitor{&r.drift.events, &r.drift.inputs, &r.drift.labels} {
+// DriftDistributions returns the distributions behind the current drift alarms, in the order of Notices. Any goroutine may call it.
+func (r *Reader) DriftDistributions() (out []wire.DriftDistribution) {
+	for _, m := range []*lockedDetector{&r.drift.events, &r.drift.inputs, &r.drift.labels} {
 		_, alarms := m.state()
 		for _, a := range alarms[:min(len(alarms), maxDistributions-len(out))] {
-			out = append(out, wire.Distribution(*a.Distribution))
+			out = append(out, wire.DriftDistribution(*a.Distribution))
 		}
 	}
 	return out

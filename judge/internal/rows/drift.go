@@ -18,16 +18,16 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// drift holds the drift detectors. Inputs are monitored on all rows, with or without a label. If labels are joined to the rows later,
+// driftDetectors holds the drift detectors. Inputs are monitored on all rows, with or without a label. If labels are joined to the rows later,
 // inputs are monitored on the topic of events, so that an alarm does not wait for the labels.
-type drift struct {
-	inputs, labels, events monitor
+type driftDetectors struct {
+	inputs, labels, events lockedDetector
 	// The input and label monitors have processed the rows of the job's topic before these cuts.
 	inputsSeen, labelsSeen tidemill.Cut
 }
 
-// monitor is a drift detector that is safe for concurrent use.
-type monitor struct {
+// lockedDetector is a drift detector that is safe for concurrent use.
+type lockedDetector struct {
 	mu      sync.Mutex
 	watch   *detector.Watch // the detector; nil before the first rows
 	columns []string
@@ -35,7 +35,7 @@ type monitor struct {
 }
 
 // add passes rows to the detector. It starts a new one if the columns have changed.
-func (m *monitor) add(r *Reader, columns []string, label string, partitions int, rows arrow.RecordBatch, losses []float32) {
+func (m *lockedDetector) add(r *Reader, columns []string, label string, partitions int, rows arrow.RecordBatch, losses []float32) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.watch == nil || !slices.Equal(columns, m.columns) || label != m.label {
@@ -49,7 +49,7 @@ func (m *monitor) add(r *Reader, columns []string, label string, partitions int,
 }
 
 // state returns the monitored columns and the current alarms.
-func (m *monitor) state() ([]string, []detector.Alarm) {
+func (m *lockedDetector) state() ([]string, []detector.Alarm) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.watch == nil {
@@ -71,9 +71,9 @@ func (r *Reader) inputColumns() (columns []string) {
 	return columns
 }
 
-// advance moves the offsets in *seen past the batch b, and reports whether b is new. A batch can repeat because rows
+// markSeen moves the offsets in *seen past the batch b, and reports whether b is new. A batch can repeat because rows
 // are read again when judging restarts.
-func (r *Reader) advance(seen *tidemill.Cut, b tidemill.Batch) bool {
+func (r *Reader) markSeen(seen *tidemill.Cut, b tidemill.Batch) bool {
 	if *seen = r.Pad(*seen); b.Range.First < (*seen)[b.Partition] {
 		return false
 	}
@@ -84,14 +84,14 @@ func (r *Reader) advance(seen *tidemill.Cut, b tidemill.Batch) bool {
 // WatchInputs monitors the model's inputs for drift. b holds rows of the job's topic, before unusable ones are removed.
 func (r *Reader) WatchInputs(b tidemill.Batch) {
 	d := &r.drift
-	if !r.advance(&d.inputsSeen, b) {
+	if !r.markSeen(&d.inputsSeen, b) {
 		return
 	}
-	if old := r.historical(b); old != nil {
+	if old := r.backfilledRows(b); old != nil {
 		b = Select(b, func(i int) bool { return !old[i] })
 		defer b.Rows.Release()
 	}
-	rows := feature.Drop(b.Rows, r.plan.Excluded(b.Rows))
+	rows := feature.DropRows(b.Rows, r.plan.Excluded(b.Rows))
 	defer rows.Release()
 	columns := r.inputColumns()
 	early, _ := d.events.state()
@@ -103,7 +103,7 @@ func (r *Reader) WatchInputs(b tidemill.Batch) {
 
 // WatchLabels monitors the labels of new usable rows for drift, along with the newest version's loss on each row.
 func (r *Reader) WatchLabels(b tidemill.Batch, losses []float32) {
-	if d := &r.drift; r.advance(&d.labelsSeen, b) {
+	if d := &r.drift; r.markSeen(&d.labelsSeen, b) {
 		d.labels.add(r, nil, r.Spec.Label.Column, r.Parts, b.Rows, losses)
 	}
 }
@@ -147,7 +147,7 @@ func (r *Reader) readEvents(ctx context.Context, stream *tidemill.StreamSpec, pl
 	if err != nil {
 		return err
 	}
-	reader, err := merged.NewReader(ctx, topic, info, merged.Following(&tidemill.Spec{}, info.Schema, info.Next.Clone(), nil))
+	reader, err := merged.NewReader(ctx, topic, info, merged.ReproducingConfig(&tidemill.Spec{}, info.Schema, info.Next.Clone(), nil))
 	if err != nil {
 		return err
 	}
@@ -159,9 +159,9 @@ func (r *Reader) readEvents(ctx context.Context, stream *tidemill.StreamSpec, pl
 		if err != nil {
 			return err
 		}
-		b := Sample(all, sampler.share(all.Rows.NumRows(), time.Now()))
+		b := Sample(all, sampler.nextSampleRate(all.Rows.NumRows(), time.Now()))
 		all.Rows.Release()
-		rows := feature.Drop(b.Rows, plan.Excluded(b.Rows))
+		rows := feature.DropRows(b.Rows, plan.Excluded(b.Rows))
 		r.drift.events.add(r, columns, "", info.Partitions, rows, nil)
 		rows.Release()
 		b.Rows.Release()
@@ -170,7 +170,7 @@ func (r *Reader) readEvents(ctx context.Context, stream *tidemill.StreamSpec, pl
 
 // Notices returns the current drift alarms. Any goroutine may call it.
 func (r *Reader) Notices() (notices []wire.Notice) {
-	for _, m := range []*monitor{&r.drift.events, &r.drift.inputs, &r.drift.labels} {
+	for _, m := range []*lockedDetector{&r.drift.events, &r.drift.inputs, &r.drift.labels} {
 		_, alarms := m.state()
 		for _, a := range alarms {
 			notices = append(notices, wire.Notice{Kind: wire.NoticeDrift, Column: a.Column, What: a.What})

@@ -15,8 +15,8 @@ import (
 // new beginning.
 var ErrDropped = errors.New("retention has dropped rows that the gate needs; candidates are tested on the later rows")
 
-// Demand describes the rows that a gate needs at the moment.
-type Demand struct {
+// NeededRows describes the rows that a gate needs at the moment.
+type NeededRows struct {
 	Wanted  bool         // the gate needs rows, so the topic must be read
 	From    tidemill.Cut // cut at which Follow starts
 	Lenient bool         // if rows after From were dropped, Follow starts later instead of failing
@@ -28,8 +28,8 @@ type Demand struct {
 	Watched int64
 }
 
-// tail is the state of the continuous reading that Reader.Follow starts.
-type tail struct {
+// followState is the state of the continuous reading that Reader.Follow starts.
+type followState struct {
 	begin    tidemill.Cut
 	position tidemill.Cut      // Take has returned the rows before this cut
 	pages    []*windowed.Pages // window state, indexed by partition; nil if there are no windowed aggregates or the batches already have them
@@ -40,21 +40,21 @@ type tail struct {
 }
 
 // Follow starts to read all partitions from d.From, until ctx ends or Stop is called. The rows arrive on Batches.
-func (r *Reader) Follow(ctx context.Context, d Demand) error {
+func (r *Reader) Follow(ctx context.Context, d NeededRows) error {
 	topic, info, err := r.open(ctx)
 	if err != nil {
 		return err
 	}
 	first := r.Pad(info.First)
-	if !d.Lenient && !Covers(d.From, first) {
+	if !d.Lenient && !CutCovers(d.From, first) {
 		topic.Close()
 		r.First = first
 		return ErrDropped
 	}
 	from := d.From.Max(first)
-	t := &tail{begin: from, position: from.Clone(), batches: make(chan tidemill.Batch), failed: make(chan error)}
+	t := &followState{begin: from, position: from.Clone(), batches: make(chan tidemill.Batch), failed: make(chan error)}
 	ctx, t.stop = context.WithCancel(ctx)
-	if r.merges(&r.Spec, r.windows) {
+	if r.needsMergedLog(&r.Spec, r.windows) {
 		topic.Close()
 		err = r.followMerged(ctx, t)
 	} else {
@@ -71,7 +71,7 @@ func (r *Reader) Follow(ctx context.Context, d Demand) error {
 }
 
 // followPartitions starts a goroutine for each partition. It closes topic when they have ended.
-func (r *Reader) followPartitions(ctx context.Context, t *tail, topic source.Topic, info source.Info) (err error) {
+func (r *Reader) followPartitions(ctx context.Context, t *followState, topic source.Topic, info source.Info) (err error) {
 	var partitions sync.WaitGroup
 	defer t.readers.Go(func() {
 		partitions.Wait()
@@ -98,7 +98,7 @@ func (r *Reader) followPartitions(ctx context.Context, t *tail, topic source.Top
 	return nil
 }
 
-func (r *Reader) followMerged(ctx context.Context, t *tail) error {
+func (r *Reader) followMerged(ctx context.Context, t *followState) error {
 	m, err := r.openMerged(ctx, r.Job, &r.Spec, r.windows, t.begin.Clone(), false)
 	if err != nil {
 		return err
@@ -111,7 +111,7 @@ func (r *Reader) followMerged(ctx context.Context, t *tail) error {
 }
 
 // pump sends the batches that next returns until it fails or ctx ends.
-func (t *tail) pump(ctx context.Context, name string, next func() ([]tidemill.Batch, error)) {
+func (t *followState) pump(ctx context.Context, name string, next func() ([]tidemill.Batch, error)) {
 	for {
 		batches, err := next()
 		if err != nil {
@@ -164,10 +164,10 @@ func (r *Reader) Take(b tidemill.Batch) (tidemill.Batch, error) {
 }
 
 // PastEnd reports whether partition p has been read up to Reader.End, the topic's end after the job's last version.
-func (r *Reader) PastEnd(p int) bool { return r.End != nil && r.tail.position[p] >= At(r.End, p) }
+func (r *Reader) PastEnd(p int) bool { return r.End != nil && r.tail.position[p] >= OffsetAt(r.End, p) }
 
 // AtEnd reports whether all partitions have been read up to Reader.End, the topic's end after the job's last version.
-func (r *Reader) AtEnd() bool { return r.End != nil && Covers(r.tail.position, r.End) }
+func (r *Reader) AtEnd() bool { return r.End != nil && CutCovers(r.tail.position, r.End) }
 
 // Followed returns the number of rows from the offsets at which Reader.Follow started up to Reader.End.
 func (r *Reader) Followed() int64 {

@@ -49,7 +49,7 @@ type Reader struct {
 	// happened.
 	First tidemill.Cut
 	// Baseline is the constant baseline that versions have to beat.
-	Baseline *predict.Constant
+	Baseline *predict.ConstantBaseline
 	// Present is the event time that the topic has reached. It is set only if the topic is live and the gate excludes
 	// old events.
 	Present gate.Present
@@ -61,10 +61,10 @@ type Reader struct {
 	windows *windowed.Plan // the job's windowed columns; nil if it has none
 	length  tidemill.Cut   // lower bound on the topic's end offsets
 	learned tidemill.Cut   // Baseline has learned the rows before this cut
-	tail    *tail          // state of Follow; nil unless the reader is following
+	tail    *followState   // state of Follow; nil unless the reader is following
 	clock   *feature.Clock // reads the job's time column, named or inferred; nil if the job has none
-	drift   drift
-	history history
+	drift   driftDetectors
+	history backfillDetector
 	sampler sampler
 }
 
@@ -75,7 +75,7 @@ func New(cfg Config) *Reader { return &Reader{cfg: cfg} }
 // without it.
 func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 	r.Spec, r.Job, r.plan, r.Unreadable = v.Spec, v.Version.Job, nil, nil
-	r.Present, r.history, r.clock = gate.Present{}, history{}, nil
+	r.Present, r.history, r.clock = gate.Present{}, backfillDetector{}, nil
 	r.Parts = max(1, len(r.OfTopic(&v.Version, &v.Spec)))
 	info, err := r.info(ctx)
 	if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrInvalid) {
@@ -91,7 +91,7 @@ func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 	err = foreign.HoldFiles(ctx, &r.Spec, func(ctx context.Context, sum string) ([]byte, error) {
 		return snapshot.ReadGraph(ctx, r.cfg.Bucket, sum)
 	})
-	if err != nil && !retry.Lost(err) {
+	if err != nil && !retry.IsDataLoss(err) {
 		return err
 	}
 	if r.plan, r.windows, err = model.Plans(&r.Spec, info.Schema); err != nil {
@@ -99,7 +99,7 @@ func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 		r.plan, r.Unreadable = nil, err
 		return nil
 	}
-	r.clock = eventtime.Clock(&r.Spec, info.Schema)
+	r.clock = eventtime.NewClock(&r.Spec, info.Schema)
 	return nil
 }
 
@@ -143,8 +143,8 @@ func (r *Reader) TopicEnd(ctx context.Context) (tidemill.Cut, error) {
 	return r.Pad(info.Next), err
 }
 
-// Grown reports whether the topic has gained partitions beyond the r.Parts that the reader knows.
-func (r *Reader) Grown(ctx context.Context) bool {
+// HasNewPartitions reports whether the topic has gained partitions beyond the r.Parts that the reader knows.
+func (r *Reader) HasNewPartitions(ctx context.Context) bool {
 	info, err := r.info(ctx)
 	return err == nil && len(info.Next) > r.Parts
 }
@@ -172,7 +172,7 @@ func (r *Reader) CutOf(v *tidemill.Version, s *tidemill.Spec) tidemill.Cut {
 // trained on an earlier topic of the same name, and then all future rows are new to it.
 func (r *Reader) CutWithin(ctx context.Context, v *snapshot.VersionFiles) (tidemill.Cut, error) {
 	cut := r.CutOf(&v.Version, &v.Spec)
-	if r.plan == nil || Covers(r.length, cut) {
+	if r.plan == nil || CutCovers(r.length, cut) {
 		return cut, nil
 	}
 	end, err := r.TopicEnd(ctx)
@@ -189,7 +189,7 @@ func (r *Reader) CutWithin(ctx context.Context, v *snapshot.VersionFiles) (tidem
 // Usable returns b without the rows that the job cannot train on, and without old events. It takes ownership of the
 // rows of b.
 func (r *Reader) Usable(b tidemill.Batch) tidemill.Batch {
-	if old := r.historical(b); old != nil {
+	if old := r.backfilledRows(b); old != nil {
 		defer b.Rows.Release()
 		b = Select(b, func(i int) bool { return !old[i] })
 	}
@@ -199,7 +199,7 @@ func (r *Reader) Usable(b tidemill.Batch) tidemill.Batch {
 	}
 	defer b.Rows.Release()
 	out := b
-	out.Rows, out.Offsets = feature.Drop(b.Rows, bad), []int64{}
+	out.Rows, out.Offsets = feature.DropRows(b.Rows, bad), []int64{}
 	for i := range int(b.Rows.NumRows()) {
 		if len(bad) > 0 && bad[0].Row == i {
 			bad = bad[1:]
@@ -253,7 +253,7 @@ func (r *Reader) Read(ctx context.Context, ranges []tidemill.Range) (out []tidem
 	byPartition := make([][]tidemill.Batch, len(ranges))
 	var g errgroup.Group
 	g.SetLimit(readAtOnce)
-	for p, rng := range held(ranges, &info) {
+	for p, rng := range clipToRetained(ranges, &info) {
 		g.Go(func() error {
 			for b, err := range source.Scan(ctx, topic, p, rng, r.cfg.Batch) {
 				if err != nil {
@@ -272,8 +272,8 @@ func (r *Reader) Read(ctx context.Context, ranges []tidemill.Range) (out []tidem
 	return slices.Concat(byPartition...), err
 }
 
-// held returns the parts of one range per partition that the topic holds.
-func held(ranges []tidemill.Range, info *source.Info) []tidemill.Range {
+// clipToRetained returns the parts of one range per partition that the topic holds.
+func clipToRetained(ranges []tidemill.Range, info *source.Info) []tidemill.Range {
 	ranges = slices.Clone(ranges)
 	for p := range ranges[:min(len(ranges), len(info.First))] {
 		ranges[p].First, ranges[p].Next = max(ranges[p].First, info.First[p]), min(ranges[p].Next, info.Next[p])
@@ -289,14 +289,14 @@ func (r *Reader) Scan(ctx context.Context, ranges []tidemill.Range, f func(tidem
 		return err
 	}
 	defer topic.Close()
-	ranges = held(ranges, &info)
+	ranges = clipToRetained(ranges, &info)
 	from := r.Pad(nil)
 	for p := range min(len(ranges), len(from)) {
 		from[p] = ranges[p].First
 	}
 	each := f
 	f = func(b tidemill.Batch) error { return cmp.Or(each(b), r.Yield(ctx)) }
-	if r.merges(&r.Spec, r.windows) {
+	if r.needsMergedLog(&r.Spec, r.windows) {
 		return r.scanMerged(ctx, ranges, from, f)
 	}
 	start, pages, err := r.ownWindows(ctx, topic, info, from)
@@ -336,18 +336,18 @@ func Release(batches []tidemill.Batch) {
 	}
 }
 
-// At returns the offset of c in partition p, or 0 if c is shorter.
-func At(c tidemill.Cut, p int) int64 {
+// OffsetAt returns the offset of c in partition p, or 0 if c is shorter.
+func OffsetAt(c tidemill.Cut, p int) int64 {
 	if p < len(c) {
 		return c[p]
 	}
 	return 0
 }
 
-// Covers reports whether c is at or after other in every partition.
-func Covers(c, other tidemill.Cut) bool {
+// CutCovers reports whether c is at or after other in every partition.
+func CutCovers(c, other tidemill.Cut) bool {
 	for p, next := range other {
-		if At(c, p) < next {
+		if OffsetAt(c, p) < next {
 			return false
 		}
 	}

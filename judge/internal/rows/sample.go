@@ -31,8 +31,8 @@ type sampler struct {
 	seen, scored float64   // rows since sampling began; older ones count less
 }
 
-// share returns the share of the next n rows to score.
-func (s *sampler) share(n int64, now time.Time) float64 {
+// nextSampleRate returns the share of the next n rows to score.
+func (s *sampler) nextSampleRate(n int64, now time.Time) float64 {
 	s.used = max(0, s.used-SampleAbove*now.Sub(s.at).Seconds())
 	s.at = now
 	share := min(1, max(0, burstRows+taperRows-s.used)/taperRows)
@@ -58,20 +58,20 @@ func (s *sampler) describe(now time.Time) string {
 	return fmt.Sprintf("the judge scores a sample of %.0f %% of the rows, because more than %d arrive per second", min(99, max(1, 100*s.scored/s.seen)), SampleAbove)
 }
 
-// Sampled reports whether the row at an offset belongs to a sample of a given share of the rows. Multiples of the golden
+// InSample reports whether the row at an offset belongs to a sample of a given share of the rows. Multiples of the golden
 // ratio are spread evenly, and unlike every n-th row they are not in step with any period of the data.
-func Sampled(offset int64, share float64) bool {
+func InSample(offset int64, share float64) bool {
 	const golden = 0x9e3779b97f4a7c15
 	return float64(uint64(offset)*golden>>11) < share*(1<<53)
 }
 
-// Share returns the share of a batch of new rows that the judge is to score. Call it once for each batch.
-func (r *Reader) Share(b tidemill.Batch) float64 {
-	return r.sampler.share(b.Rows.NumRows(), time.Now())
+// SampleRate returns the share of a batch of new rows that the judge is to score. Call it once for each batch.
+func (r *Reader) SampleRate(b tidemill.Batch) float64 {
+	return r.sampler.nextSampleRate(b.Rows.NumRows(), time.Now())
 }
 
-// Sampling returns a sentence about the judge's sample, or "" if it has recently scored all rows.
-func (r *Reader) Sampling() string { return r.sampler.describe(time.Now()) }
+// DescribeSampling returns a sentence about the judge's sample, or "" if it has recently scored all rows.
+func (r *Reader) DescribeSampling() string { return r.sampler.describe(time.Now()) }
 
 // Sample returns the given share of the rows of b. The caller releases the result, and still owns b.
 func Sample(b tidemill.Batch, share float64) tidemill.Batch {
@@ -79,12 +79,12 @@ func Sample(b tidemill.Batch, share float64) tidemill.Batch {
 		b.Rows.Retain()
 		return b
 	}
-	return Select(b, func(i int) bool { return Sampled(b.Offset(i), share) })
+	return Select(b, func(i int) bool { return InSample(b.Offset(i), share) })
 }
 
-// Unscored returns the labels of those usable rows of b that are not in its sample, grouped by the number of sampled
+// UnsampledLabels returns the labels of those usable rows of b that are not in its sample, grouped by the number of sampled
 // rows that precede them.
-func (r *Reader) Unscored(b, sample tidemill.Batch) ([][]float32, error) {
+func (r *Reader) UnsampledLabels(b, sample tidemill.Batch) ([][]float32, error) {
 	b.Rows.Retain()
 	b = r.Usable(b)
 	defer b.Rows.Release()

@@ -15,7 +15,7 @@ func TestSamplerLimitsTheRate(t *testing.T) {
 		now, scored := time.Now(), 0.0
 		for range seconds * rate / batch {
 			now = now.Add(time.Second * batch / time.Duration(rate))
-			scored += batch * s.share(batch, now)
+			scored += batch * s.nextSampleRate(batch, now)
 		}
 		if rate <= SampleAbove {
 			if scored != float64(seconds*rate) || s.describe(now) != "" {
@@ -29,7 +29,7 @@ func TestSamplerLimitsTheRate(t *testing.T) {
 		if said := s.describe(now); said == "" || rate == 4*SampleAbove && !strings.Contains(said, "25 %") {
 			t.Errorf("at %d rows/s: %q", rate, said)
 		}
-		if later := now.Add(2 * reportSampleFor); s.describe(later) != "" || s.share(batch, later) != 1 {
+		if later := now.Add(2 * reportSampleFor); s.describe(later) != "" || s.nextSampleRate(batch, later) != 1 {
 			t.Errorf("after a pause: %q", s.describe(later))
 		}
 	}

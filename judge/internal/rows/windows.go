@@ -23,42 +23,42 @@ func (r *Reader) ownWindows(ctx context.Context, topic source.Topic, info source
 	if r.windows == nil {
 		return from, nil, nil
 	}
-	f, err := r.restore(ctx, follow.Of(topic, info, &r.Spec), r.Job, r.windows, from)
+	f, err := r.restoreWindows(ctx, follow.NewLog(topic, info, &r.Spec), r.Job, r.windows, from)
 	if err != nil {
 		return nil, nil, err
 	}
 	return f.Next, f.Pages, nil
 }
 
-// restore prepares to compute a job's windowed aggregates for the rows that start at the given offsets.
-func (r *Reader) restore(ctx context.Context, l *follow.Log, job string, plan *windowed.Plan, from tidemill.Cut) (*follow.Follower, error) {
-	f, err := l.Restore(ctx, plan, follow.Start{Store: r.cfg.Bucket, Job: job, At: from})
+// restoreWindows prepares to compute a job's windowed aggregates for the rows that start at the given offsets.
+func (r *Reader) restoreWindows(ctx context.Context, l *follow.Log, job string, plan *windowed.Plan, from tidemill.Cut) (*follow.Follower, error) {
+	f, err := l.RestoreFollower(ctx, plan, follow.Start{Store: r.cfg.Bucket, Job: job, At: from})
 	if err == nil && f.Incomplete {
 		r.cfg.Logger.Warn("retention has dropped rows that windowed aggregates may need", "topic", l.Info.Name)
 	}
 	return f, err
 }
 
-// Windows computes the windowed columns of another job on the same topic. The zero value is ready to use.
-type Windows struct {
+// OtherJobWindows computes the windowed columns of another job on the same topic. The zero value is ready to use.
+type OtherJobWindows struct {
 	follower *follow.Follower // nil until the first batch
 	merged   *mergedReader    // used instead of the per-partition state if the job reads the topic as one log
 }
 
 // Close stops reading the topic and resets w.
-func (w *Windows) Close() {
+func (w *OtherJobWindows) Close() {
 	if w.merged != nil {
 		w.merged.close()
 	}
-	*w = Windows{}
+	*w = OtherJobWindows{}
 }
 
 // Apply returns the rows of b with the windowed columns of the model m, in place of those of the judged model's own
 // job. The argument from is a lower bound on the offsets of all later calls. The caller releases the result, and still
 // owns b.
-func (w *Windows) Apply(ctx context.Context, r *Reader, m *predict.Model, from tidemill.Cut, b tidemill.Batch) (tidemill.Batch, error) {
+func (w *OtherJobWindows) Apply(ctx context.Context, r *Reader, m *predict.Model, from tidemill.Cut, b tidemill.Batch) (tidemill.Batch, error) {
 	p := b.Partition
-	if r.merges(m.Spec(), m.Memory()) {
+	if r.needsMergedLog(m.Spec(), m.WindowPlan()) {
 		return w.applyMerged(ctx, r, m, from, b)
 	}
 	if w.follower == nil || w.follower.Next[p] != b.Range.First {
@@ -75,15 +75,15 @@ func (w *Windows) Apply(ctx context.Context, r *Reader, m *predict.Model, from t
 		}
 	}
 	b.Rows = array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, b.Rows.NumRows())
-	return m.Memory().Follow(w.follower.Pages[p], b)
+	return m.WindowPlan().Follow(w.follower.Pages[p], b)
 }
 
-func (w *Windows) applyMerged(ctx context.Context, r *Reader, m *predict.Model, from tidemill.Cut, b tidemill.Batch) (_ tidemill.Batch, err error) {
+func (w *OtherJobWindows) applyMerged(ctx context.Context, r *Reader, m *predict.Model, from tidemill.Cut, b tidemill.Batch) (_ tidemill.Batch, err error) {
 	if w.merged == nil || w.merged.from[b.Partition] > b.Range.First {
 		w.Close()
 		from = r.Pad(from)
 		from[b.Partition] = min(from[b.Partition], b.Range.First)
-		if w.merged, err = r.openMerged(ctx, m.Version().Job, m.Spec(), m.Memory(), from, false); err != nil {
+		if w.merged, err = r.openMerged(ctx, m.Version().Job, m.Spec(), m.WindowPlan(), from, false); err != nil {
 			return b, err
 		}
 	}
@@ -99,12 +99,12 @@ func (w *Windows) applyMerged(ctx context.Context, r *Reader, m *predict.Model, 
 	}
 	var (
 		records []arrow.RecordBatch
-		refs    []rows.Ref
+		refs    []rows.RowRef
 	)
 	for k, piece := range pieces {
 		records = append(records, piece.Rows)
 		for i := range int(piece.Rows.NumRows()) {
-			b.Offsets, refs = append(b.Offsets, piece.Offset(i)), append(refs, rows.Ref{Batch: int32(k), Row: int32(i)})
+			b.Offsets, refs = append(b.Offsets, piece.Offset(i)), append(refs, rows.RowRef{Batch: int32(k), Row: int32(i)})
 		}
 	}
 	b.Rows, err = rows.Gather(records, refs, nil)
@@ -113,15 +113,15 @@ func (w *Windows) applyMerged(ctx context.Context, r *Reader, m *predict.Model, 
 
 // catchUp adds the rows of partition p to the windows, up to the offset given by to. If necessary, it first restores
 // the windows from a snapshot of the job.
-func (w *Windows) catchUp(ctx context.Context, r *Reader, m *predict.Model, from tidemill.Cut, p int, to int64) error {
+func (w *OtherJobWindows) catchUp(ctx context.Context, r *Reader, m *predict.Model, from tidemill.Cut, p int, to int64) error {
 	topic, info, err := r.open(ctx)
 	if err != nil {
 		return err
 	}
 	defer topic.Close()
-	l := follow.Of(topic, info, m.Spec())
+	l := follow.NewLog(topic, info, m.Spec())
 	if w.follower == nil || w.follower.Next[p] > to {
-		w.follower, err = r.restore(ctx, l, m.Version().Job, m.Memory(), r.Pad(from))
+		w.follower, err = r.restoreWindows(ctx, l, m.Version().Job, m.WindowPlan(), r.Pad(from))
 	} else {
 		err = w.follower.Resume(ctx, l, follow.Start{At: r.Pad(from)})
 	}

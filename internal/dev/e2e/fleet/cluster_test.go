@@ -14,7 +14,7 @@ import (
 // TestProcesses runs the program as users do, as processes that find each other by gossip. It kills them and cuts them
 // off from each other. With -short it runs only one process and one job.
 func TestProcesses(t *testing.T) {
-	testrun.Slow(t, "it links the program, and waits for processes and leases")
+	testrun.SkipUnlessSlow(t, "it links the program, and waits for processes and leases")
 	t.Run("one", testOne)
 	if testing.Short() {
 		return

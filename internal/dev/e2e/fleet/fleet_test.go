@@ -30,7 +30,7 @@ import (
 var program = proctest.Program{Package: "github.com/tidemill/tidemill/cmd/tidemill"}
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
+	testrun.ReduceTestCost()
 	defer program.Remove()
 	m.Run()
 }
@@ -54,7 +54,7 @@ type fleet struct {
 
 // member is one process of a fleet.
 type member struct {
-	*launch.Child
+	*launch.ChildNode
 	t     *testing.T
 	roles []string
 	rpc   string // RPC address at which the test reaches the node, even while it is cut off
@@ -116,7 +116,7 @@ func (f *fleet) launch(name string, roles ...string) *member {
 			args = append(args, "--stream-listen", p.stream.Inside, "--advertise-stream", p.stream.Outside)
 		}
 	}
-	m.Child = f.startChild(name, args)
+	m.ChildNode = f.startChild(name, args)
 	if f.net != nil {
 		f.net.Host(name, m.PID())
 	}
@@ -131,7 +131,7 @@ func (f *fleet) launch(name string, roles ...string) *member {
 }
 
 // startChild starts a node's process with the given flags.
-func (f *fleet) startChild(name string, flags []string) *launch.Child {
+func (f *fleet) startChild(name string, flags []string) *launch.ChildNode {
 	f.t.Helper()
 	return launchtest.StartChild(f.t, launch.Command{Program: string(f.bin), DataDir: f.dataDir(name), Flags: flags, Name: name})
 }
@@ -148,7 +148,7 @@ func (m *member) stop() {
 
 func (f *fleet) ready(m *member) {
 	f.t.Helper()
-	launchtest.Ready(f.t, m)
+	launchtest.WaitReady(f.t, m)
 	if m.rpc == "" {
 		m.rpc = m.Info().RPC
 	}
@@ -279,7 +279,7 @@ func (f *fleet) scrape(ctx context.Context, name string) (process.Metrics, error
 		return nil, err
 	}
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: cfg, DisableKeepAlives: true}}
-	return process.ScrapeBy(ctx, client, "https://"+f.nodes[name].Info().HTTP+"/metrics")
+	return process.ScrapeWithClient(ctx, client, "https://"+f.nodes[name].Info().HTTP+"/metrics")
 }
 
 func (f *fleet) security(name string) rpc.Security {

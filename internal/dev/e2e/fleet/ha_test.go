@@ -210,7 +210,7 @@ func (h *ha) startNodes() {
 				flags = strings.Replace(flags, "--store "+h.store, "", 1)
 			}
 		}
-		h.nodes[name], h.commandNode = &member{t: h.t, Child: h.startChild(name, strings.Fields(flags))}, name
+		h.nodes[name], h.commandNode = &member{t: h.t, ChildNode: h.startChild(name, strings.Fields(flags))}, name
 	}
 	for _, m := range h.nodes {
 		h.ready(m)
@@ -296,11 +296,11 @@ func (h *ha) count(acked int64) {
 		h.t.Fatal(err)
 	}
 	defer bucket.Close()
-	chain, err := snapshot.Snapshots(bucket, "counts")
+	chain, err := snapshot.ManifestChain(bucket, "counts")
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	_, m, err := snapshot.Latest(ctx, chain)
+	_, m, err := snapshot.LatestRecordNumber(ctx, chain)
 	if err != nil || m == nil {
 		h.t.Fatal("no snapshot: ", err)
 	}

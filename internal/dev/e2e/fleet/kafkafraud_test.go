@@ -100,11 +100,11 @@ func TestKafkaFraud(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer bucket.Close()
-	chain, err := snapshot.Snapshots(bucket, "fraud")
+	chain, err := snapshot.ManifestChain(bucket, "fraud")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, m, err := snapshot.Latest(t.Context(), chain)
+	_, m, err := snapshot.LatestRecordNumber(t.Context(), chain)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,8 +24,8 @@ var cuts = []struct {
 	// With the trainer cut off, the job has no leader until the network is healed.
 	{"half with the trainer", []string{"trainer", "ps2", "worker2", "serving"}, func(n *proctest.Network, far ...string) { n.Cut(far...) }, true},
 	// One-way cuts: the nodes can receive but not send, or the reverse.
-	{"those who are not heard", []string{"ps2", "worker2"}, func(n *proctest.Network, far ...string) { n.Mute(far...) }, true},
-	{"those who do not hear", []string{"ps2", "worker2"}, func(n *proctest.Network, far ...string) { n.Deafen(far...) }, true},
+	{"those who are not heard", []string{"ps2", "worker2"}, func(n *proctest.Network, far ...string) { n.BlockOutgoing(far...) }, true},
+	{"those who do not hear", []string{"ps2", "worker2"}, func(n *proctest.Network, far ...string) { n.BlockIncoming(far...) }, true},
 }
 
 // testCut temporarily cuts the network between two groups of a seven-process cluster. Connections stay open but carry
@@ -72,7 +72,7 @@ func testCut(t *testing.T, far []string, how func(n *proctest.Network, far ...st
 	// On a busy machine any process can fail to renew its lease, so only the long run checks that no other node has
 	// lost one.
 	for _, name := range f.names {
-		if testrun.Long() && !slices.Contains(far, name) && f.metrics(name).Sum("tidemill_lease_losses_total") > 0 {
+		if testrun.IsLong() && !slices.Contains(far, name) && f.metrics(name).Sum("tidemill_lease_losses_total") > 0 {
 			t.Errorf("%s lost its lease, although it reaches the stream", name)
 		}
 	}

@@ -57,7 +57,7 @@ func writeViews(t *testing.T, n int) (file string) {
 // Four workers, which get their rows with their grants, end with the digest of a single node, although one of them and
 // a server are killed. A rebuild, which reads the stream, has that digest too.
 func TestSharedPages(t *testing.T) {
-	testrun.Slow(t, "starts nine processes, and waits for the leases of two")
+	testrun.SkipUnlessSlow(t, "starts nine processes, and waits for the leases of two")
 	const rows = 60_000
 	file := writeViews(t, rows)
 	one := newFleet(t)
@@ -98,5 +98,5 @@ func TestSharedPages(t *testing.T) {
 
 // hasBound reports whether a job has a bound of one of the given kinds.
 func hasBound(st jobs.Status, kinds ...string) bool {
-	return slices.ContainsFunc(st.Bounds, func(b wire.Bound) bool { return slices.Contains(kinds, b.Kind) })
+	return slices.ContainsFunc(st.Bounds, func(b wire.Bottleneck) bool { return slices.Contains(kinds, b.Kind) })
 }

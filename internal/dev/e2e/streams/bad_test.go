@@ -96,7 +96,7 @@ func TestBadRowsArePutAside(t *testing.T) {
 			}
 			// Row i is at offset i/2 of partition i mod 2.
 			listed := map[int]string{}
-			for _, l := range s.Letters("bad") {
+			for _, l := range s.AwaitDeadLetters("bad") {
 				listed[int(l.Offset)*2+l.Partition] = l.Reason
 			}
 			for _, i := range bad {
@@ -126,7 +126,7 @@ func TestTooManyBadRowsPause(t *testing.T) {
 	s := e2e.Start(t, dir, node.Config{})
 	fillBad(s, 1, n, labels, nil)
 	s.Submit(e2e.Parse(t, fmt.Appendf(nil, badJob, 4, most), nil))
-	st := s.Reach("bad", tidemill.JobPaused)
+	st := s.AwaitState("bad", tidemill.JobPaused)
 	for _, part := range []string{"12 rows were put aside as bad (label: 12)", "max_bad_rows: 5", "offset 143 of partition 0", "topic bad.dead", "tidemill job bad resume", "replay-dead"} {
 		if !strings.Contains(st.Reason, part) {
 			t.Errorf("paused because: %s; it lacks %q", st.Reason, part)
@@ -173,7 +173,7 @@ gate: {mode: off}
 `), nil))
 	st := s.Finish("wide")
 	var at []int64
-	for _, l := range s.Letters("wide") {
+	for _, l := range s.AwaitDeadLetters("wide") {
 		at = append(at, l.Offset)
 		if l.Cause != tidemill.BadGradient {
 			t.Errorf("offset %d is put aside for %s: %s", l.Offset, l.Cause, l.Reason)

@@ -114,7 +114,7 @@ func TestDeadLettersOnce(t *testing.T) {
 	for _, staleness := range []int{0, 2} {
 		t.Run(fmt.Sprintf("staleness %d", staleness), func(t *testing.T) {
 			if staleness > 0 {
-				testrun.Slow(t, "a further variant")
+				testrun.SkipUnlessSlow(t, "a further variant")
 			}
 			dir := t.TempDir()
 			s := e2e.Start(t, dir, node.Config{})
@@ -135,7 +135,7 @@ func TestDeadLettersOnce(t *testing.T) {
 			if st.Examples != int64(n-bad) || st.Progress.Examples != st.Examples || st.BadRows != int64(bad) || !maps.Equal(st.Bad.Counts, want) {
 				t.Errorf("%d examples, %d judged, %d bad rows %v; want %d and %d %v", st.Examples, st.Progress.Examples, st.BadRows, st.Bad.Counts, n-bad, bad, want)
 			}
-			letters := s.Letters("dead")
+			letters := s.AwaitDeadLetters("dead")
 			seen := map[int]bool{}
 			for _, l := range letters {
 				i := int(l.Offset)*partitions + l.Partition
@@ -144,11 +144,11 @@ func TestDeadLettersOnce(t *testing.T) {
 				}
 				seen[i] = true
 			}
-			if len(letters) != bad || st.Bad.Letters != int64(bad) || st.Bad.Topic != deadletter.Topic("dead") {
+			if len(letters) != bad || st.Bad.Letters != int64(bad) || st.Bad.Topic != deadletter.TopicName("dead") {
 				t.Errorf("%d letters, %+v; %d rows are bad", len(letters), st.Bad, bad)
 			}
 			at := 0
-			s.Read(deadletter.Topic("dead"), func(rec arrow.RecordBatch) {
+			s.Read(deadletter.TopicName("dead"), func(rec arrow.RecordBatch) {
 				for k, i := range rec.Column(0).(*array.Int64).Int64Values() {
 					if l := letters[at]; i != l.Offset*partitions+int64(l.Partition) {
 						t.Errorf("the letter of offset %d of partition %d has row %d", l.Offset, l.Partition, i)
@@ -163,7 +163,7 @@ func TestDeadLettersOnce(t *testing.T) {
 			s.Stop()
 			s = e2e.Start(t, dir, node.Config{})
 			s.Until("the trainer has looked at the job", func() bool { return !s.Jobs().Busy("dead") })
-			if again := s.Letters("dead"); len(again) != bad {
+			if again := s.AwaitDeadLetters("dead"); len(again) != bad {
 				t.Errorf("%d letters after another start", len(again))
 			}
 		})
@@ -194,13 +194,13 @@ func TestReplayAfterAFix(t *testing.T) {
 	s := e2e.Start(t, dir, node.Config{})
 	fillBad(s, 2, n, labels, numbers)
 	s.Submit(e2e.Parse(t, fmt.Appendf(nil, badJob, 4, 5), nil))
-	s.Reach("bad", tidemill.JobPaused)
+	s.AwaitState("bad", tidemill.JobPaused)
 	if _, err := s.Jobs().Command(s.Ctx, "bad", jobs.VerbCancel, map[string]string{"by": "test"}); err != nil {
 		t.Fatal(err)
 	}
 	s.Until("the job is over", func() bool { return !s.Jobs().Busy("bad") })
 	st := s.Status("bad")
-	dead := len(s.Letters("bad"))
+	dead := len(s.AwaitDeadLetters("bad"))
 	if dead < 6 || int64(dead) != st.BadRows {
 		t.Fatalf("%d letters of %d bad rows", dead, st.BadRows)
 	}
@@ -254,7 +254,7 @@ func TestReplayAfterAFix(t *testing.T) {
 	}
 	// Row 120 was a dead letter, was replayed, and is still bad.
 	attempts := map[int][]int64{}
-	for _, l := range s.Letters("bad") {
+	for _, l := range s.AwaitDeadLetters("bad") {
 		i := int(l.Offset)*2 + l.Partition
 		attempts[i] = append(attempts[i], l.Attempts)
 	}
@@ -279,9 +279,9 @@ func TestReplayBeforeTheEnd(t *testing.T) {
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	fillBad(s, 1, n, labels, nil)
 	s.Submit(e2e.Parse(t, fmt.Appendf(nil, badJob, 4, 5), func(s *tidemill.Spec) { s.Train.Snapshot.Rows = 10 * n }))
-	st := s.Reach("bad", tidemill.JobPaused)
-	if st.Examples != n-dead || len(s.Letters("bad")) != dead {
-		t.Fatalf("paused after %d examples with %d letters", st.Examples, len(s.Letters("bad")))
+	st := s.AwaitState("bad", tidemill.JobPaused)
+	if st.Examples != n-dead || len(s.AwaitDeadLetters("bad")) != dead {
+		t.Fatalf("paused after %d examples with %d letters", st.Examples, len(s.AwaitDeadLetters("bad")))
 	}
 	if r := replay(s, "bad", nil); r.Replayed != dead || r.State != tidemill.JobPaused {
 		t.Errorf("%+v", r)
@@ -297,7 +297,7 @@ func TestReplayBeforeTheEnd(t *testing.T) {
 		t.Errorf("the job ends at %v with %d examples, %d bad rows", st.Cut, st.Examples, st.BadRows)
 	}
 	count := map[int64]int{}
-	for _, l := range s.Letters("bad") {
+	for _, l := range s.AwaitDeadLetters("bad") {
 		count[l.Attempts]++
 	}
 	if count[1] != dead || count[2] != dead {
@@ -314,7 +314,7 @@ func TestPartitionsJoin(t *testing.T) {
 	fillDead(s, 2, 0, n)
 	doc := e2e.Parse(t, fmt.Appendf(nil, deadJob, 0), func(s *tidemill.Spec) { s.Train.UntilEnd = false })
 	s.Submit(doc)
-	s.Reach("dead", tidemill.JobRunning)
+	s.AwaitState("dead", tidemill.JobRunning)
 	s.Until("the job is under way", func() bool { return s.Status("dead").Examples > n/4 })
 	topic, err := s.Stream().Open(s.Ctx, "dead")
 	if err != nil {
@@ -339,8 +339,8 @@ func TestPartitionsJoin(t *testing.T) {
 		t.Fatal(err)
 	}
 	st := s.Finish("dead")
-	if st.Examples != 2*n-bad || st.BadRows != bad || st.Cut.Rows() != 2*n || len(st.Cut) != 4 || int64(len(s.Letters("dead"))) != bad {
-		t.Errorf("%d examples, %d bad rows, cut %v, %d letters; want %d and %d", st.Examples, st.BadRows, st.Cut, len(s.Letters("dead")), 2*n-bad, bad)
+	if st.Examples != 2*n-bad || st.BadRows != bad || st.Cut.Rows() != 2*n || len(st.Cut) != 4 || int64(len(s.AwaitDeadLetters("dead"))) != bad {
+		t.Errorf("%d examples, %d bad rows, cut %v, %d letters; want %d and %d", st.Examples, st.BadRows, st.Cut, len(s.AwaitDeadLetters("dead")), 2*n-bad, bad)
 	}
 	if m := s.Manifest("dead"); len(m.Origins) != 4 || m.Origins[3].Partition != 3 || m.Origins[3].Round < 2 {
 		t.Errorf("the manifest's origins: %+v", m.Origins)

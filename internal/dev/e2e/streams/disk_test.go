@@ -23,7 +23,7 @@ import (
 // A node stays within its disk limit. It keeps rows that no job has read or that a paused job needs. It refuses new
 // rows with an error that names the topic, and accepts them again once the operator allows deletion.
 func TestAPartOfTheDisk(t *testing.T) {
-	testrun.Slow(t, "a disk has to fill")
+	testrun.SkipUnlessSlow(t, "a disk has to fill")
 	const most, rows = 32 << 20, 150_000
 	const beyond = most / 16 // allowance for snapshots and versions, which are written even at the limit
 	dir := t.TempDir()
@@ -43,7 +43,7 @@ func TestAPartOfTheDisk(t *testing.T) {
 		if err != nil && !errors.Is(err, tidemill.ErrFull) {
 			t.Fatalf("day %d: %v", day, err)
 		}
-		if used := diskspace.Used(dir); used > most+beyond {
+		if used := diskspace.UsedBytes(dir); used > most+beyond {
 			t.Errorf("day %d: %d bytes are in use", day, used)
 		}
 		return err
@@ -67,7 +67,7 @@ func TestAPartOfTheDisk(t *testing.T) {
 		}
 	}
 	refused("no job has read them", "tidemill topic clicks --keep room")
-	if err := s.Stream().(source.Keeper).SetKeep(t.Context(), "clicks", source.Keep{Room: true}); err != nil {
+	if err := s.Stream().(source.RetentionStream).SetKeep(t.Context(), "clicks", source.Keep{Room: true}); err != nil {
 		t.Fatal(err)
 	}
 	goesOn()
@@ -85,7 +85,7 @@ gate: {mode: off}
 	if _, err := s.Jobs().Command(t.Context(), "m", jobs.VerbPause, nil); err != nil {
 		t.Fatal(err)
 	}
-	s.Reach("m", tidemill.JobPaused)
+	s.AwaitState("m", tidemill.JobPaused)
 	refused("job m has yet to train", "tidemill job m cancel")
 	s.Until("the job's events say so", func() bool {
 		all, err := s.Jobs().Events(t.Context(), "m")

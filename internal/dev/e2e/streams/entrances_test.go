@@ -243,7 +243,7 @@ func (s *entrances) requests(model string, windows bool) map[string]func(event) 
 
 // offline returns the ways of asking that use an exported model or a pipe.
 func (s *entrances) offline(model string) map[string]func(event) float32 {
-	version, err := exported.Find(s.Ctx, s.Bucket(), model, "")
+	version, err := exported.FindManifest(s.Ctx, s.Bucket(), model, "")
 	s.check(err)
 	var file bytes.Buffer
 	s.check(exported.Write(s.Ctx, &file, s.Bucket(), version))

@@ -81,7 +81,7 @@ const onX = "label: {column: y, missing: skip}\ntime: {column: ts}\nfeatures: [{
 // Old events with the opposite relation to the label are appended to a live topic. The gate holds back the versions
 // that learned them, even across a restart, until current rows arrive.
 func TestHistoryInALiveTopic(t *testing.T) {
-	testrun.Slow(t, "versions come by the clock")
+	testrun.SkipUnlessSlow(t, "versions come by the clock")
 	r, dir, now := rand.New(rand.NewPCG(1, 0)), t.TempDir(), time.Now()
 	s := e2e.Start(t, dir, node.Config{})
 	sendEvents(s, "t", 8, timedEvents(r, 3000, now.Add(-time.Hour), time.Second, 3))
@@ -146,7 +146,7 @@ func TestStartByEventTime(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cut, strays, err := eventtime.Split(s.Ctx, topic, info, eventtime.Clock(&s.Manifest("from").Spec, info.Schema), at)
+	cut, strays, err := eventtime.Split(s.Ctx, topic, info, eventtime.NewClock(&s.Manifest("from").Spec, info.Schema), at)
 	if err != nil || !slices.Equal(cut, tidemill.Cut{500, 500, 500, 500}) || strays != 1 {
 		t.Errorf("unseen rows begin at %v, with %d older ones: %v", cut, strays, err)
 	}
@@ -204,7 +204,7 @@ train: {until_end: true, batch: 1, lanes: 1}
 		if st := s.Finish(name); st.Examples != 1000 || st.Bad.Counts[tidemill.Repeated] != 200 || st.BadRows != 0 {
 			t.Errorf("%s: %d examples, and left out %v", name, st.Examples, st.Bad.Counts)
 		}
-		s.Rebuilds(name)
+		s.CheckRebuild(name)
 	}
 	if got, want := s.Status("windows").Progress.Loss, s.Finish("clean").Progress.Loss; math.Abs(got-want) > 1e-9 {
 		t.Errorf("the loss is %v, and %v without repeats", got, want)
@@ -222,7 +222,7 @@ train: {until_end: true, batch: 1, lanes: 1}
 // label join.
 func TestDriftWithoutLabels(t *testing.T) {
 	t.Parallel()
-	testrun.Slow(t, "notices come at their own pace")
+	testrun.SkipUnlessSlow(t, "notices come at their own pace")
 	r, now := rand.New(rand.NewPCG(4, 0)), time.Now()
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	old := timedEvents(r, 2000, now.Add(-200*time.Hour), 6*time.Minute, 3)

@@ -33,7 +33,7 @@ func kafkaColumns() []tidemill.ColumnSpec {
 // every bad record is skipped.
 func TestKafka(t *testing.T) {
 	const rows, partitions = 600, 2
-	yaml, text := e2e.Power(t, rows)
+	yaml, text := e2e.PowerExample(t, rows)
 	c, err := kfake.NewCluster(kfake.NumBrokers(3))
 	if err != nil {
 		t.Fatal(err)
@@ -128,7 +128,7 @@ func TestKafka(t *testing.T) {
 	if whole.Examples != rows || whole.BadRows != int64(len(bad)) {
 		t.Errorf("gaps: %d examples and %d bad rows, want %d and %d", whole.Examples, whole.BadRows, rows, len(bad))
 	}
-	for _, l := range s.Letters("gaps") {
+	for _, l := range s.AwaitDeadLetters("gaps") {
 		if raw, ok := bad[l.Offset]; !ok || l.Topic != "gaps" || l.Cause != tidemill.BadDecode || !bytes.Equal(l.Raw, raw) {
 			t.Errorf("a dead letter %+v", l)
 		}

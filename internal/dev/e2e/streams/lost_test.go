@@ -65,7 +65,7 @@ func TestRowsThatTheStreamHasLost(t *testing.T) {
 			t.Errorf("%d examples and bad rows %v; want %d and %v", st.Examples, st.Bad.Counts, n-bad, want)
 		}
 		found := 0
-		for _, l := range s.Letters(job) {
+		for _, l := range s.AwaitDeadLetters(job) {
 			if lost(l.Partition, l.Offset) != (l.Cause == tidemill.BadDecode) {
 				t.Errorf("a letter about partition %d offset %d: %s, %s", l.Partition, l.Offset, l.Cause, l.Reason)
 			}

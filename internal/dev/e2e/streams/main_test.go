@@ -12,9 +12,9 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
-	if served, code := brokertest.Main(); served {
+	testrun.ReduceTestCost()
+	if served, code := brokertest.RunIfServerProcess(); served {
 		os.Exit(code)
 	}
-	goleak.VerifyTestMain(proctest.Settled{M: m})
+	goleak.VerifyTestMain(proctest.GoroutineWaiter{M: m})
 }

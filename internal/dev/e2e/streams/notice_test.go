@@ -32,7 +32,7 @@ train: {snapshot: {every: 1000 rows}}
 // the future. A single such timestamp must not move the watermark.
 func TestRenamedColumnIsNoticed(t *testing.T) {
 	t.Parallel()
-	testrun.Slow(t, "notices come at their own pace")
+	testrun.SkipUnlessSlow(t, "notices come at their own pace")
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	now := time.Now().UTC()
 	add := func(column string, from, to int) {

@@ -49,12 +49,12 @@ func onward(name string) func(*tidemill.Spec) {
 // produced and trained, and restarted while they are trained again. Each row must count once, with the same bits as on
 // the embedded stream. With TIDEMILL_TEST_LONG=1, a second server is then killed.
 func TestNATSCluster(t *testing.T) {
-	testrun.Slow(t, "three NATS servers elect their leaders")
+	testrun.SkipUnlessSlow(t, "three NATS servers elect their leaders")
 	if testing.Short() {
 		t.Skip("starts a cluster of processes")
 	}
 	const rows, partitions = 600, 2
-	yaml, text := e2e.Power(t, rows)
+	yaml, text := e2e.PowerExample(t, rows)
 	own := e2e.Start(t, t.TempDir(), node.Config{})
 	own.Produce("power", partitions, text)
 	own.Submit(e2e.Parse(t, yaml, e2e.FewVersions))
@@ -115,11 +115,11 @@ system_account: SYS`, public))
 	}
 	<-done
 	c.Start(killed)
-	s.Exact("live", rows)
+	s.CheckExactlyOnce("live", rows)
 
 	s.Submit(e2e.Parse(t, yaml, func(s *tidemill.Spec) { s.Model = "again" }))
 	s.Until("a third of the rows", func() bool { return s.Status("again").Examples >= rows/3 })
-	if testrun.Long() {
+	if testrun.IsLong() {
 		killed = leader(1)
 		c.Kill(killed)
 		defer c.Start(killed)
@@ -134,7 +134,7 @@ system_account: SYS`, public))
 // back. Later rows are trained exactly once, even by a restarted node.
 func TestPurgedFromOutside(t *testing.T) {
 	const partitions, part = 2, 100
-	yaml, text := e2e.Power(t, 4*part)
+	yaml, text := e2e.PowerExample(t, 4*part)
 	b, err := broker.Start(broker.Config{Dir: t.TempDir(), Listen: "127.0.0.1:0"})
 	if err != nil {
 		t.Fatal(err)
@@ -192,7 +192,7 @@ func TestPurgedFromOutside(t *testing.T) {
 		if i == 0 {
 			s.Submit(e2e.Parse(t, yaml, onward("power")))
 		}
-		s.Exact("power", (i+1)*part)
+		s.CheckExactlyOnce("power", (i+1)*part)
 		if empty == nil {
 			break
 		}
@@ -210,9 +210,9 @@ func TestPurgedFromOutside(t *testing.T) {
 // TestKafkaVersions runs a job on brokers from the oldest supported version to the newest, while partition leaders
 // move. Every row is trained once, with the same bits as on the embedded stream.
 func TestKafkaVersions(t *testing.T) {
-	testrun.Slow(t, "a job runs on each version of the broker")
+	testrun.SkipUnlessSlow(t, "a job runs on each version of the broker")
 	const rows, partitions = 400, 4
-	yaml, text := e2e.Power(t, rows)
+	yaml, text := e2e.PowerExample(t, rows)
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	s.Produce("power", partitions, text)
 	s.Submit(e2e.Parse(t, yaml, e2e.FewVersions))

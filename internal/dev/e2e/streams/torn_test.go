@@ -142,7 +142,7 @@ func TestUndecodableRecords(t *testing.T) {
 	if want := map[string]int64{tidemill.BadDecode: int64(bad)}; st.Examples != int64(rows-bad) || st.BadRows != int64(bad) || !maps.Equal(st.Bad.Counts, want) {
 		t.Errorf("%d examples and %d bad rows %v, want %d and %v", st.Examples, st.BadRows, st.Bad.Counts, rows-bad, want)
 	}
-	letters := s.Letters("torn")
+	letters := s.AwaitDeadLetters("torn")
 	seen := map[int]bool{}
 	for _, l := range letters {
 		i := int(l.Offset)*partitions + l.Partition
@@ -164,7 +164,7 @@ func TestUndecodableRecords(t *testing.T) {
 // A job waits for a broker that is temporarily unavailable. It skips no rows, and continues from where it stopped.
 func TestBrokerAway(t *testing.T) {
 	t.Parallel()
-	testrun.Slow(t, "the stream stays away for longer than a lease")
+	testrun.SkipUnlessSlow(t, "the stream stays away for longer than a lease")
 	const half, partitions = 600, 2
 	good := func(rows int) (n int64) {
 		for i := range rows {

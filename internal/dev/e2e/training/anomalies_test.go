@@ -69,7 +69,7 @@ func TestAnomalies(t *testing.T) {
 	if many := s.Finish("many"); many.Digest != one.Digest || many.Alerts.Alerts != one.Alerts.Alerts {
 		t.Errorf("with 16 partitions and a restart: %v, %v; with one: %v, %v", many.Digest, many.Alerts, one.Digest, one.Alerts)
 	}
-	s.Rebuilds("many")
+	s.CheckRebuild("many")
 
 	pipe := "INSERT INTO alerts SELECT id, PREDICT(one) AS odd FROM one QUALIFY odd_alert AND size > 0"
 	if _, err := s.Jobs().Accept(s.Ctx, &jobs.Submission{YAML: []byte(pipe), File: "alerts.sql"}); err != nil {

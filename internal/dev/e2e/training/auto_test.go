@@ -151,7 +151,7 @@ func TestAutoServes(t *testing.T) {
 
 // With staleness other than 0 the order of updates is not fixed, but the model must still learn well.
 func TestAutoStale(t *testing.T) {
-	testrun.Slow(t, "auto trains at several stalenesses")
+	testrun.SkipUnlessSlow(t, "auto trains at several stalenesses")
 	csv := autoData(33, 2*autoRows)
 	for _, staleness := range []int{-1, 4} {
 		t.Run(fmt.Sprintf("staleness %d", staleness), func(t *testing.T) {

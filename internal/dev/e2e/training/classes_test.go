@@ -60,7 +60,7 @@ func addDevices(s *e2e.System, partitions int, id, rows string) {
 }
 
 func deviceJob(t *testing.T, name, label, rest string) *spec.Document {
-	return e2e.Parse(t, fmt.Appendf(nil, "model: %s\nstream: {topic: devices}\nlabel: {column: device%s}\n%s\n", name, label, rest), e2e.Endless)
+	return e2e.Parse(t, fmt.Appendf(nil, "model: %s\nstream: {topic: devices}\nlabel: {column: device%s}\n%s\n", name, label, rest), e2e.MakeUnbounded)
 }
 
 func someDevices(t *testing.T, rows string) arrow.RecordBatch {
@@ -85,7 +85,7 @@ func saved(s *e2e.System, job string, examples, bad int64) []string {
 		if st := s.Status(job); st.State == tidemill.JobFailed || st.Examples > examples {
 			s.T.Fatalf("job %s is %s with %d examples: %s", job, st.State, st.Examples, st.Reason)
 		}
-		_, m, _ = snapshot.Latest(s.Ctx, chain(s, job))
+		_, m, _ = snapshot.LatestRecordNumber(s.Ctx, chain(s, job))
 		return m != nil && m.Examples == examples && m.Bad() == bad
 	})
 	return m.Spec.Label.Classes
@@ -98,7 +98,7 @@ func predictAt(s *e2e.System, m *snapshot.Manifest, rows arrow.RecordBatch) []fl
 	if err != nil {
 		s.T.Fatal(err)
 	}
-	loaded, err := predict.LoadIn(files, nil)
+	loaded, err := predict.LoadIsolated(files, nil)
 	if err != nil {
 		s.T.Fatal(err)
 	}
@@ -158,7 +158,7 @@ func TestNewClassesAcrossCrashes(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.name != "auto" {
-				testrun.Slow(t, "a further variant")
+				testrun.SkipUnlessSlow(t, "a further variant")
 			}
 			r := rand.New(rand.NewPCG(seed, 0))
 			rows, some := deviceRows(r, 450, 3)+deviceRows(r, 400, 4)+deviceRows(r, 350, 5), someDevices(t, deviceRows(r, 20, 3))
@@ -285,8 +285,8 @@ func TestLimitsOfNewClasses(t *testing.T) {
 		if job != "open" {
 			saved(s, job, 300, 3)
 		}
-		s.Until("a dead letter of "+job, func() bool { return len(s.Letters(job)) > 0 })
-		if got := s.Letters(job)[0].Reason; !strings.HasSuffix(got, reason) {
+		s.Until("a dead letter of "+job, func() bool { return len(s.AwaitDeadLetters(job)) > 0 })
+		if got := s.AwaitDeadLetters(job)[0].Reason; !strings.HasSuffix(got, reason) {
 			t.Errorf("job %s: %s", job, got)
 		}
 	}

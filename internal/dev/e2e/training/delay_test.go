@@ -69,7 +69,7 @@ func TestLabelDelayIsReproducible(t *testing.T) {
 	submit("apart", "many", "90s", cardFeatures+"train: {order: off}\n")
 	s.Finish("apart")
 	for _, name := range rebuilt {
-		s.Rebuilds(name)
+		s.CheckRebuild(name)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestLabelJoinImpliesTheDelay(t *testing.T) {
 		return st
 	}
 	for _, pipe := range []string{"renamed SELECT amount, ts AS paid, ", "timeless SELECT amount, "} {
-		s.Reach(submit("INSERT INTO "+pipe+label, "").Job, tidemill.JobFinished)
+		s.AwaitState(submit("INSERT INTO "+pipe+label, "").Job, tidemill.JobFinished)
 	}
 	twoDays := tidemill.Delay{Time: 48 * time.Hour}
 	for _, c := range []struct {

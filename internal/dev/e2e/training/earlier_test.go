@@ -92,6 +92,6 @@ func TestEarlierLabels(t *testing.T) {
 			answer, err := oipclient.New(conn).Predict(s.Ctx, name, "", []string{"ts", "load"}, levelRows(series, len(series)-1, 1))
 			return err == nil && math.Abs(float64(answer.Predictions[0])-moved) < 2.5
 		})
-		s.Rebuilds(name)
+		s.CheckRebuild(name)
 	}
 }

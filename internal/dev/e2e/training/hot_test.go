@@ -45,7 +45,7 @@ func zipfData(n int) []byte {
 
 // Parameter rows cached by workers reduce the load on the shard that owns them, and no row is lost or counted twice.
 func TestHotRowsAreKept(t *testing.T) {
-	testrun.Slow(t, "it trains several jobs to compare their losses")
+	testrun.SkipUnlessSlow(t, "it trains several jobs to compare their losses")
 	const rows = 8000
 	csv := zipfData(rows)
 	type result struct {

@@ -94,7 +94,7 @@ func TestManyPartitionsGiveTheDigestOfOne(t *testing.T) {
 	if lanes := len(s.Status("logistic").Lanes); lanes != 8 || len(s.Status("auto").Lanes) != 1 || len(s.Status("windows").Lanes) != 8 {
 		t.Errorf("default lanes: %d, of auto %v, with windows %v", lanes, s.Status("auto").Lanes, s.Status("windows").Lanes)
 	}
-	s.Rebuilds("shared")
+	s.CheckRebuild("shared")
 }
 
 // withCounts adds a column named n to CSV payments, which counts the card's rows up to and including the current row.
@@ -209,7 +209,7 @@ func TestLanesAreOneBatchWithinRounding(t *testing.T) {
 			s.Train.FirstBatch, s.Train.Round = 64, 64
 		}))
 		losses[name] = s.Finish(name).Progress.Loss
-		s.Exact(name, rows)
+		s.CheckExactlyOnce(name, rows)
 	}
 	if math.Abs(losses["eight"]/losses["one"]-1) > 1e-4 {
 		t.Errorf("losses %v", losses)
@@ -238,9 +238,9 @@ func TestTopicGainsPartitionsUnderAWindow(t *testing.T) {
 				s.Train.UntilEnd, s.Train.Snapshot = false, tidemill.Interval{Time: 300 * time.Millisecond, Keep: 1000}
 			}))
 		}
-		s.Exact("m", (i+1)*part)
+		s.CheckExactlyOnce("m", (i+1)*part)
 	}
-	s.Rebuilds("m")
+	s.CheckRebuild("m")
 	// The windowed counts do not depend on the order of rows, so their stored state must equal that of a job on one
 	// partition.
 	byShop(s, "one", "0", 1, text)
@@ -264,7 +264,7 @@ func TestDeadLettersOfLanesNameRealOffsets(t *testing.T) {
 	s.Submit(shopJob(t, "m", "t", shopFeatures+"architecture: {kind: logistic}\ntrain: {lanes: 4, round: 12, first_batch: 12}\n", e2e.FewVersions))
 	s.Finish("m")
 	var got, want []int64
-	for _, l := range s.Letters("m") {
+	for _, l := range s.AwaitDeadLetters("m") {
 		got = append(got, 6*l.Offset+int64(l.Partition))
 	}
 	for row := int64(every - 1); row < rows; row += every {

@@ -49,7 +49,7 @@ func learnedData(seed uint64, n int) []byte {
 // The learned state of transforms is part of the snapshot. A restart before or after that state is frozen does not
 // change the result.
 func TestLearnedStateSurvives(t *testing.T) {
-	testrun.Slow(t, "each job is stopped and started several times")
+	testrun.SkipUnlessSlow(t, "each job is stopped and started several times")
 	const seed = 20
 	t.Logf("seed %d", seed)
 	csv := learnedData(seed, learnedRows)

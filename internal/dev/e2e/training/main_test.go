@@ -10,6 +10,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
-	goleak.VerifyTestMain(proctest.Settled{M: m})
+	testrun.ReduceTestCost()
+	goleak.VerifyTestMain(proctest.GoroutineWaiter{M: m})
 }

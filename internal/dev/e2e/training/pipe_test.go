@@ -32,7 +32,7 @@ func TestScoredTopic(t *testing.T) {
 	r := rand.New(rand.NewPCG(7, 0))
 	var logs []arrow.RecordBatch
 	for p := range 2 {
-		logs = append(logs, e2e.Paid(r, p, n))
+		logs = append(logs, e2e.RandomPayments(r, p, n))
 	}
 	dir := t.TempDir()
 	s := e2e.Start(t, dir, node.Config{Slots: 2})
@@ -62,7 +62,7 @@ func TestScoredTopic(t *testing.T) {
 	s.Read("scored", func(rec arrow.RecordBatch) {
 		for i := range int(rec.NumRows()) {
 			if at == 0 {
-				if table, err = plan.Batch(plan.Pages(), logs[p]); err != nil {
+				if table, err = plan.Batch(plan.NewPages(), logs[p]); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -99,7 +99,7 @@ func TestScoredTopic(t *testing.T) {
 func TestModelWithLaterLabels(t *testing.T) {
 	t.Parallel()
 	const n = 500
-	rows := e2e.Paid(rand.New(rand.NewPCG(9, 0)), 0, n)
+	rows := e2e.RandomPayments(rand.New(rand.NewPCG(9, 0)), 0, n)
 	id, ts := arrow.Field{Name: "id", Type: arrow.PrimitiveTypes.Int64}, e2e.Payments.Field(3)
 	labels := array.NewRecordBuilder(memory.DefaultAllocator, arrow.NewSchema([]arrow.Field{{Name: "payment", Type: id.Type}, ts}, nil))
 	ids := array.NewInt64Builder(memory.DefaultAllocator)

@@ -18,8 +18,8 @@ import (
 // Several nodes that share the work of workers and parameter servers over gRPC give the same bits as one node, even if
 // one node leaves and another joins during training.
 func TestSameDigestOnSeveralNodes(t *testing.T) {
-	testrun.Slow(t, "each job runs on several clusters")
-	yaml, csv := e2e.Power(t, e2e.PowerRows)
+	testrun.SkipUnlessSlow(t, "each job runs on several clusters")
+	yaml, csv := e2e.PowerExample(t, e2e.PowerRows)
 	t.Run("power", func(t *testing.T) { sameOnSeveralNodes(t, "power", yaml, csv, e2e.PowerRows) })
 	// Repeat the test with the architecture "auto". It keeps learned state besides its parameters in one shard, and
 	// that state must also move between servers.
@@ -56,7 +56,7 @@ func sameOnSeveralNodes(t *testing.T, name string, yaml, csv []byte, rows int64)
 		}},
 	})
 	helper := func() *e2e.System {
-		return e2e.Launch(t, t.TempDir(), node.Config{
+		return e2e.StartWithoutWaiting(t, t.TempDir(), node.Config{
 			Slots: 2, Gossip: "127.0.0.1:0", Join: []string{first.Info().Gossip},
 			Roles: []string{node.RoleWorker, node.RolePS},
 		})

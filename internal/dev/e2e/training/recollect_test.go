@@ -24,7 +24,7 @@ func TestWarmStartsKnowTheirWindows(t *testing.T) {
 		for _, to := range []string{tidemill.OrderOff, tidemill.OrderTime} {
 			t.Run(from+" to "+to, func(t *testing.T) {
 				if from != tidemill.OrderOff || to != tidemill.OrderTime {
-					testrun.Slow(t, "a further variant")
+					testrun.SkipUnlessSlow(t, "a further variant")
 				}
 				warmStartWindows(t, from, to)
 			})
@@ -42,7 +42,7 @@ func warmStartWindows(t *testing.T, from, to string) {
 	var logs []log
 	var before, after []arrow.RecordBatch
 	for p := range 2 {
-		all := e2e.Paid(r, p, 2*n+50)
+		all := e2e.RandomPayments(r, p, 2*n+50)
 		l := log{all.NewSlice(0, n), all.NewSlice(n, 2*n), all.NewSlice(2*n, 2*n+50)}
 		logs, before, after = append(logs, l), append(before, l.before), append(after, l.after)
 	}
@@ -66,9 +66,9 @@ func warmStartWindows(t *testing.T, from, to string) {
 			t.Fatalf("%s: %v, %v", name, past, err)
 		}
 		for p, l := range logs {
-			pages := plan.Pages()
+			pages := plan.NewPages()
 			for _, rows := range []arrow.RecordBatch{l.before, l.after} {
-				if err := plan.Note(pages, rows); err != nil {
+				if err := plan.AddRows(pages, rows); err != nil {
 					t.Fatal(err)
 				}
 			}

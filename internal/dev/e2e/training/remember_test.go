@@ -113,8 +113,8 @@ func TestRememberedAlike(t *testing.T) {
 	}
 	var pages []*windowed.Pages
 	for p := range 2 {
-		logs = append(logs, e2e.Paid(r, p, n))
-		pages = append(pages, plan.Pages())
+		logs = append(logs, e2e.RandomPayments(r, p, n))
+		pages = append(pages, plan.NewPages())
 		table, err := plan.Batch(pages[p], logs[p])
 		if err != nil {
 			t.Fatal(err)
@@ -169,7 +169,7 @@ func TestRememberedAlike(t *testing.T) {
 		t.Fatal("nothing serves")
 	}
 	// Build a request from the row that would come next in a partition.
-	next := e2e.Paid(r, 1, 1)
+	next := e2e.RandomPayments(r, 1, 1)
 	card := logs[1].Column(0).(*array.String).Value(n - 1)
 	at := logs[1].Column(3).(*array.Timestamp).Value(n - 1)
 	next = request(card, next, at+1000)
@@ -214,7 +214,7 @@ func TestRememberedAlike(t *testing.T) {
 		if err != nil || brought.Predictions[0] != should[0] {
 			t.Errorf("with the columns it says %v, %v", brought.Predictions, err)
 		}
-		made := plan.Made()
+		made := plan.OutputColumnNames()
 		shown, err := c.Explain(s.Ctx, "fraud", "", names, next, made, oipclient.NoDetail)
 		if err != nil {
 			t.Fatal(err)
@@ -276,7 +276,7 @@ func TestSamePages(t *testing.T) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	var logs []arrow.RecordBatch
 	for p := range 3 {
-		logs = append(logs, e2e.Paid(r, p, n))
+		logs = append(logs, e2e.RandomPayments(r, p, n))
 	}
 	want := map[string]map[string]string{} // expected state of the aggregates, by value of train.order
 	cases := []struct {
@@ -321,7 +321,7 @@ func compiledPlan(t *testing.T) *windowed.Plan {
 func TestRememberedElsewhere(t *testing.T) {
 	r := rand.New(rand.NewPCG(42, 0))
 	s := e2e.Start(t, t.TempDir(), node.Config{Slots: 1})
-	fill(s, "fraud", []arrow.RecordBatch{e2e.Paid(r, 0, 300), e2e.Paid(r, 0, 300)})
+	fill(s, "fraud", []arrow.RecordBatch{e2e.RandomPayments(r, 0, 300), e2e.RandomPayments(r, 0, 300)})
 	_, err := s.Jobs().SubmitFrom(s.Ctx, e2e.Parse(t, fmt.Appendf(nil, fraudJob, "fraud", "fraud"), unordered), jobs.From{})
 	if err == nil || !strings.Contains(err.Error(), "produce the rows into a topic of their own with --key card") {
 		t.Errorf("%v", err)
@@ -331,13 +331,13 @@ func TestRememberedElsewhere(t *testing.T) {
 // A job without listed features adds windowed counts for the keys where they help, and reports that. If a key's rows
 // span partitions and time order is off, it explains how to enable the counts.
 func TestRecalled(t *testing.T) {
-	testrun.Slow(t, "auto tries windows by each key")
+	testrun.SkipUnlessSlow(t, "auto tries windows by each key")
 	s := e2e.Start(t, t.TempDir(), node.Config{Slots: 1})
 	for topic, parts := range map[string][]int{"together": {0, 1}, "apart": {0, 0}, "merged": {0, 0}} {
 		r := rand.New(rand.NewPCG(43, 0))
 		var logs []arrow.RecordBatch
 		for _, p := range parts {
-			logs = append(logs, e2e.Paid(r, p, 6000))
+			logs = append(logs, e2e.RandomPayments(r, p, 6000))
 		}
 		fill(s, topic, logs)
 		doc := e2e.Parse(t, fmt.Appendf(nil, "{model: %s, stream: {topic: %s}, label: {column: fraud}, train: {until_end: true}}", topic, topic), e2e.FewVersions)
@@ -393,8 +393,8 @@ gate: {mode: "off"}
 		t.Fatal(err)
 	}
 	for p := range 2 {
-		logs = append(logs, e2e.Paid(r, p, 500))
-		table, err := plan.Batch(plan.Pages(), logs[p])
+		logs = append(logs, e2e.RandomPayments(r, p, 500))
+		table, err := plan.Batch(plan.NewPages(), logs[p])
 		if err != nil {
 			t.Fatal(err)
 		}

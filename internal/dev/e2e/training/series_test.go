@@ -77,7 +77,7 @@ func TestSeries(t *testing.T) {
 	if again := s.Finish("sales"); again.Digest != whole.Digest {
 		t.Errorf("the digest is %v after a restart, and %v without", again.Digest, whole.Digest)
 	}
-	s.Rebuilds("sales")
+	s.CheckRebuild("sales")
 
 	type row struct {
 		Prediction float64

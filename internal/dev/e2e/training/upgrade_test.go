@@ -65,7 +65,7 @@ func (m *mixed) run(name string, p tidemill.Protocols, roles ...string) *mixedNo
 		s.cfg.RPC, s.cfg.Gossip, s.cfg.Stream = i.RPC, i.Gossip, strings.TrimPrefix(i.Stream, "nats://")
 	}
 	s.cfg.Protocols = p
-	s.System = e2e.Launch(m.t, filepath.Join(m.dir, name), s.cfg)
+	s.System = e2e.StartWithoutWaiting(m.t, filepath.Join(m.dir, name), s.cfg)
 	return s
 }
 
@@ -79,7 +79,7 @@ func (m *mixed) pace(string, workercore.Config, *workercore.Event, []workercore.
 // refused starts a node that the cluster must reject, and returns the error.
 func (m *mixed) refused(p tidemill.Protocols) error {
 	m.t.Helper()
-	return e2e.Refused(m.t, node.Config{
+	return e2e.StartExpectingError(m.t, node.Config{
 		DataDir: filepath.Join(m.t.TempDir(), "late"), Roles: []string{node.RoleWorker}, Protocols: p,
 		Gossip: "127.0.0.1:0", HTTP: "-", Join: []string{m.nodes["worker1"].Info().Gossip},
 	})
@@ -89,7 +89,7 @@ func (m *mixed) refused(p tidemill.Protocols) error {
 // version. The mixed cluster keeps working, and ends with the same bits as a single undisturbed node of the old
 // version. A node that is two versions away is refused when it joins.
 func TestRollingUpgrade(t *testing.T) {
-	testrun.Slow(t, "every node is replaced in turn")
+	testrun.SkipUnlessSlow(t, "every node is replaced in turn")
 	const seed, rows, partitions = 41, 2400, 2
 	t.Logf("seed %d", seed)
 	old, next := tidemill.Protocols{Min: 1, Max: 1}, tidemill.Protocols{Min: 1, Max: 2}

@@ -24,7 +24,7 @@ func TestDecimalsLater(t *testing.T) {
 	const n = 300
 	r := rand.New(rand.NewPCG(46, 0))
 	s := e2e.Start(t, t.TempDir(), node.Config{Slots: 1})
-	all := e2e.Paid(r, 0, 2*n)
+	all := e2e.RandomPayments(r, 0, 2*n)
 	fill(s, "fraud", []arrow.RecordBatch{all.NewSlice(0, n)})
 	doc := e2e.Parse(t, fmt.Appendf(nil, fraudJob, "fraud", "fraud"), func(sp *tidemill.Spec) {
 		sp.Train.UntilEnd = false
@@ -69,10 +69,10 @@ func TestDecimalsLater(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fresh, next := plan.Pages(), e2e.Paid(r, 0, 20)
+	fresh, next := plan.NewPages(), e2e.RandomPayments(r, 0, 20)
 	var sum, ten, three float64
 	s.Read("fraud", func(rec arrow.RecordBatch) {
-		if err := plan.Note(fresh, rec); err != nil {
+		if err := plan.AddRows(fresh, rec); err != nil {
 			t.Fatal(err)
 		}
 		for i := range int(rec.NumRows()) {

@@ -99,7 +99,7 @@ func follow(ctx context.Context, s *e2e.System, model string, rows arrow.RecordB
 		}
 		for _, n := range slices.Backward(numbers) {
 			files, err := snapshot.ReadVersion(ctx, s.Bucket(), model, n)
-			if err != nil || !d.Follows(0, files.Version.Cut) {
+			if err != nil || !d.CanApplyAt(0, files.Version.Cut) {
 				continue
 			}
 			if m, err := predict.Load(files); err == nil {
@@ -111,12 +111,12 @@ func follow(ctx context.Context, s *e2e.System, model string, rows arrow.RecordB
 	for ctx.Err() == nil {
 		if j := s.Judge(); j != nil {
 			_ = j.Follow(ctx, model, func(d *delta.Delta) error {
-				if now == nil || !d.Follows(generation, now.Version().Cut) {
+				if now == nil || !d.CanApplyAt(generation, now.Version().Cut) {
 					if now = versions(d); now == nil {
 						return tidemill.ErrConflict
 					}
 				}
-				next, err := now.With(d, nil)
+				next, err := now.WithDelta(d, nil)
 				if err != nil {
 					s.T.Error(err)
 					return err
@@ -164,7 +164,7 @@ func TestDeltasMakeTheNextVersion(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.name != "auto" && c.name != "full" {
-				testrun.Slow(t, "a further variant")
+				testrun.SkipUnlessSlow(t, "a further variant")
 			}
 			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 1))
@@ -174,7 +174,7 @@ func TestDeltasMakeTheNextVersion(t *testing.T) {
 			}
 			s := e2e.Start(t, dir, cfg)
 			for range c.servers - 1 {
-				e2e.Launch(t, t.TempDir(), node.Config{Slots: 1, Gossip: "127.0.0.1:0", Join: []string{s.Info().Gossip}, Roles: []string{node.RoleWorker, node.RolePS}})
+				e2e.StartWithoutWaiting(t, t.TempDir(), node.Config{Slots: 1, Gossip: "127.0.0.1:0", Join: []string{s.Info().Gossip}, Roles: []string{node.RoleWorker, node.RolePS}})
 			}
 			in, err := file.OpenRows("words.csv", bytes.NewReader(deltaData(r, 0, 3000)), file.Options{})
 			if err != nil {
@@ -305,7 +305,7 @@ func compare(s *e2e.System, model string, rows arrow.RecordBatch, f *followed) (
 // so their timing does not affect the batches.
 func TestDeltasChangeNoBit(t *testing.T) {
 	const burst, bursts, enough = 200, 200, 5
-	yaml, csv := e2e.Power(t, burst*bursts)
+	yaml, csv := e2e.PowerExample(t, burst*bursts)
 	lines := bytes.SplitAfter(csv, []byte("\n"))
 	s := e2e.Start(t, t.TempDir(), node.Config{Slots: 2})
 	var rows int64
@@ -321,7 +321,7 @@ func TestDeltasChangeNoBit(t *testing.T) {
 		}))
 	}
 	add()
-	job("followed", e2e.Endless)
+	job("followed", e2e.MakeUnbounded)
 
 	var laid atomic.Int64
 	ctx, stop := context.WithCancel(t.Context())

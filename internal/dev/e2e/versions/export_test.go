@@ -70,7 +70,7 @@ func TestExportsGiveTheServedBits(t *testing.T) {
 			ctx := t.Context()
 			version := strconv.FormatInt(champion, 10)
 			var file bytes.Buffer
-			if err := exported.Write(ctx, &file, s.Bucket(), must(exported.Find(ctx, s.Bucket(), kind, version))); err != nil {
+			if err := exported.Write(ctx, &file, s.Bucket(), must(exported.FindManifest(ctx, s.Bucket(), kind, version))); err != nil {
 				t.Fatal(err)
 			}
 			m := must(modelfile.Decode(ctx, file.Bytes()))

@@ -122,7 +122,7 @@ func TestImport(t *testing.T) {
 	rng := rand.New(rand.NewPCG(41, 1))
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	s.Add("rows", customers(rng, 2000, false))
-	s.Submit(e2e.Parse(t, []byte(`{model: trained, stream: {topic: rows}, label: {column: y}, features: [{column: score}], architecture: {kind: logistic}, train: {snapshot: {every: 1s}}}`), e2e.Endless))
+	s.Submit(e2e.Parse(t, []byte(`{model: trained, stream: {topic: rows}, label: {column: y}, features: [{column: score}], architecture: {kind: logistic}, train: {snapshot: {every: 1s}}}`), e2e.MakeUnbounded))
 	s.Until("the job's model serves", func() bool { return s.Status("trained").Champion > 0 })
 	numbers := []string{"amount", "age", "score"}
 	files := map[string]jobs.Import{
@@ -202,7 +202,7 @@ func drawnFrom(t *testing.T, rng *rand.Rand, said [][]float64, classes []string,
 // job runs, even after a restart. The metrics match those of the library's own predictions.
 func TestFollowed(t *testing.T) {
 	t.Parallel()
-	testrun.Slow(t, "versions are followed over a restart")
+	testrun.SkipUnlessSlow(t, "versions are followed over a restart")
 	rng, dir, two := rand.New(rand.NewPCG(41, 3)), t.TempDir(), []string{"0", "1"}
 	s := e2e.Start(t, dir, node.Config{})
 	truth, said := libraryPredictions(t, "xgboost_binary.csv"), libraryPredictions(t, "lightgbm_binary.csv")
@@ -351,7 +351,7 @@ func TestNightlyFiles(t *testing.T) {
 	}
 	s.Until("the job has learned all rows", func() bool { return s.Status("m").Examples >= int64(rows) })
 	s.Command("m", jobs.VerbFinish, nil)
-	s.Reach("m", tidemill.JobFinished)
+	s.AwaitState("m", tidemill.JobFinished)
 	if m := s.Manifest("m"); m.Examples != int64(rows) || m.Cut.Rows() != int64(rows) {
 		t.Errorf("of %d rows, %d are learned up to %v", rows, m.Examples, m.Cut)
 	}
@@ -362,7 +362,7 @@ func TestImportBesideADelay(t *testing.T) {
 	rng := rand.New(rand.NewPCG(41, 1))
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	s.Add("rows", customers(rng, 2000, false))
-	s.Submit(e2e.Parse(t, []byte("{model: m, stream: {topic: rows}, label: {column: y, delay: 50 rows}, features: [{column: score}], architecture: {kind: auto}}"), e2e.Endless))
+	s.Submit(e2e.Parse(t, []byte("{model: m, stream: {topic: rows}, label: {column: y, delay: 50 rows}, features: [{column: score}], architecture: {kind: auto}}"), e2e.MakeUnbounded))
 	s.Until("the job's model serves", func() bool { return s.Status("m").Champion > 0 })
 	file := imports(s, "m", "lightgbm_binary.txt", jobs.Import{})
 	s.Until("the file is under test", func() bool { return len(contenders(s, "m")) == 2 })

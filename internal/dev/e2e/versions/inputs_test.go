@@ -148,7 +148,7 @@ func TestTakeoverWaitsForAColumn(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			if i > 1 {
-				testrun.Slow(t, "the other cases take the same paths")
+				testrun.SkipUnlessSlow(t, "the other cases take the same paths")
 			}
 			s := newShop(t)
 			s.Add("payments", s.payments(1200))

@@ -19,7 +19,7 @@ import (
 // TestJobByCalls controls and observes a job's whole life cycle through typed calls only.
 func TestJobByCalls(t *testing.T) {
 	s := e2e.Start(t, t.TempDir(), node.Config{})
-	yaml, csv := e2e.Power(t, 3000)
+	yaml, csv := e2e.PowerExample(t, 3000)
 	doc := e2e.Parse(t, yaml, nil)
 	s.Produce(doc.Spec.Stream.Topic, 1, csv)
 	conn, err := rpc.Dial(s.Info().RPC, rpc.ClientConfig{Protocols: node.DefaultProtocols()})
@@ -83,7 +83,7 @@ func TestJobByCalls(t *testing.T) {
 // for a damaged manifest.
 func TestListingEqualsStatus(t *testing.T) {
 	s := e2e.Start(t, t.TempDir(), node.Config{})
-	yaml, csv := e2e.Power(t, 1000)
+	yaml, csv := e2e.PowerExample(t, 1000)
 	doc := e2e.Parse(t, yaml, func(s *tidemill.Spec) { s.Train.UntilEnd = false })
 	job := doc.Spec.Model
 	s.Produce(doc.Spec.Stream.Topic, 1, csv)
@@ -103,7 +103,7 @@ func TestListingEqualsStatus(t *testing.T) {
 	agree("both show all rows and a champion", func(st jobs.Status) bool {
 		return st.State == tidemill.JobRunning && st.SnapshotExamples == 1000 && st.Champion > 0
 	})
-	chain, err := snapshot.Snapshots(s.Bucket(), job)
+	chain, err := snapshot.ManifestChain(s.Bucket(), job)
 	if err == nil {
 		err = s.Bucket().WriteAll(s.Ctx, chain.Name(s.Status(job).Snapshot), []byte("{}"), nil)
 	}

@@ -17,8 +17,8 @@ import (
 var rpcAddress, httpAddress string
 
 func TestMain(m *testing.M) {
-	testrun.Prepare()
-	goleak.VerifyTestMain(proctest.Settled{M: withExampleNode{m}})
+	testrun.ReduceTestCost()
+	goleak.VerifyTestMain(proctest.GoroutineWaiter{M: withExampleNode{m}})
 }
 
 // withExampleNode runs the tests beside a node for the examples, which cannot start one themselves.
@@ -31,7 +31,7 @@ func (w withExampleNode) Run() (code int) {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	err = launch.With(context.Background(), node.Config{DataDir: dir, GRPC: "-"}, func(ctx context.Context, n *launch.Local) error {
+	err = launch.WithNode(context.Background(), node.Config{DataDir: dir, GRPC: "-"}, func(ctx context.Context, n *launch.LocalNode) error {
 		if _, err := n.Leader(ctx); err != nil {
 			return err
 		}

@@ -58,13 +58,13 @@ func TestRival(t *testing.T) { rivalTakesOver(t, 1) }
 
 // TestRivalOnSeveralPartitions repeats TestRival with the rows of each card and shop spread over all partitions.
 func TestRivalOnSeveralPartitions(t *testing.T) {
-	testrun.Slow(t, "a second run of TestRival")
+	testrun.SkipUnlessSlow(t, "a second run of TestRival")
 	rivalTakesOver(t, 5)
 }
 
 func rivalTakesOver(t *testing.T, partitions int) {
 	const step, steps = 500, 60
-	rows := e2e.Paid(rand.New(rand.NewPCG(41, 2)), 0, step*steps)
+	rows := e2e.RandomPayments(rand.New(rand.NewPCG(41, 2)), 0, step*steps)
 	defer rows.Release()
 	dir, at := t.TempDir(), int64(0)
 	s := e2e.Start(t, dir, node.Config{})
@@ -113,7 +113,7 @@ func rivalTakesOver(t *testing.T, partitions int) {
 	for range 4 {
 		add()
 	}
-	s.Submit(e2e.Parse(t, fmt.Appendf(nil, countingJob, "shop"), e2e.Endless))
+	s.Submit(e2e.Parse(t, fmt.Appendf(nil, countingJob, "shop"), e2e.MakeUnbounded))
 	rival := func(yaml, of string) (jobs.SubmitStatus, error) {
 		return s.Jobs().Accept(s.Ctx, &jobs.Submission{YAML: []byte(yaml), File: "rival.yaml", RivalOf: of})
 	}

@@ -72,7 +72,7 @@ func startWide(t *testing.T, dir, every string, cfg node.Config) *wideRun {
 	t.Cleanup(batch.Rows.Release)
 	w.probeRows = batch.Rows
 	w.Add("wide", text)
-	w.Submit(e2e.Parse(t, fmt.Appendf(nil, wideJob, every), e2e.Endless))
+	w.Submit(e2e.Parse(t, fmt.Appendf(nil, wideJob, every), e2e.MakeUnbounded))
 	return w
 }
 
@@ -136,7 +136,7 @@ func TestThinVersions(t *testing.T) {
 	var v *snapshot.VersionManifest
 	thin := 0
 	for range 6 {
-		if v = w.nextVersion(); v.Written() < v.Weights()/8 {
+		if v = w.nextVersion(); v.UnsharedBytes() < v.Weights()/8 {
 			thin++
 		}
 	}
@@ -146,7 +146,7 @@ func TestThinVersions(t *testing.T) {
 	if r := w.Rebuild("wide", v.Version.Number, rebuild.Nearest); r.Outcome != rebuild.Same {
 		t.Errorf("rebuilt: %+v", r)
 	}
-	report, err := inspect.Look(w.Ctx, w.Bucket(), inspect.Options{Verify: true})
+	report, err := inspect.ScanStore(w.Ctx, w.Bucket(), inspect.Options{Verify: true})
 	if err != nil || len(report.Damage) > 0 || slices.ContainsFunc(report.LeftOver, func(name string) bool { return strings.HasPrefix(name, "models/") }) {
 		t.Errorf("inspected: %v; damaged %v, left over %v", err, report.Damage, report.LeftOver)
 	}
@@ -169,7 +169,7 @@ func TestThinVersions(t *testing.T) {
 // A replica that starts long after the only version receives all updates since then, even if no further row arrives.
 // The same holds after a change of leader.
 func TestGapIsClosedFromSnapshots(t *testing.T) {
-	testrun.Slow(t, "it takes over 50 snapshots of a large model")
+	testrun.SkipUnlessSlow(t, "it takes over 50 snapshots of a large model")
 	dir, cfg := t.TempDir(), node.Config{Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}}
 	w := startWide(t, dir, "1h", cfg)
 	for range 2 {

@@ -36,16 +36,16 @@ func main() {
 	}
 }
 
-// figures are the results of a case. A lower value is better.
-type figures struct {
+// caseMetrics are the results of a case. A lower value is better.
+type caseMetrics struct {
 	Loss     float64 // served loss divided by the baseline's; 0 for a steady stream
 	Worst    float64 // nats lost against the baseline in the worst stretch
 	Switches int     // withdrawals, rollbacks and alarms for stuck labels
 	Old      float64 // share of a steady stream's rows that the newest version did not answer
 }
 
-// worse describes a figure that is clearly worse without a rule, or returns "".
-func worse(with, without figures) string {
+// describeRegression describes a figure that is clearly worse without a rule, or returns "".
+func describeRegression(with, without caseMetrics) string {
 	switch {
 	case without.Loss > 1.03*with.Loss:
 		return fmt.Sprintf("loss %.3f instead of %.3f", without.Loss, with.Loss)
@@ -59,36 +59,36 @@ func worse(with, without figures) string {
 	return ""
 }
 
-// measure runs a situation, a steady stream, or a replay that is named as stream/every/lag.
-func measure(ctx context.Context, name string) (figures, error) {
+// runCase runs a situation, a steady stream, or a replay that is named as stream/every/lag.
+func runCase(ctx context.Context, name string) (caseMetrics, error) {
 	var spec tidemill.GateSpec
 	if stream, _, isReplay := strings.Cut(name, "/"); isReplay {
-		cases, err := gatebench.Replay(ctx, spec, "", stream)
+		cases, err := gatebench.RunBacktests(ctx, spec, "", stream)
 		for _, c := range cases {
 			if name == fmt.Sprintf("%s/%d/%d", c.Stream, c.Every, c.Lag) {
-				return figures{Loss: c.Served, Worst: c.WorstNats}, err
+				return caseMetrics{Loss: c.Served, Worst: c.WorstNats}, err
 			}
 		}
 	}
-	situations, err := gatebench.Situations(ctx, spec, name)
+	situations, err := gatebench.RunSituations(ctx, spec, name)
 	if err != nil {
-		return figures{}, err
+		return caseMetrics{}, err
 	}
 	if len(situations) > 0 {
 		r := situations[0]
-		return figures{Loss: r.Served, Worst: r.WorstNats, Switches: r.Switches + r.Stuck}, nil
+		return caseMetrics{Loss: r.Served, Worst: r.WorstNats, Switches: r.Switches + r.Stuck}, nil
 	}
-	all, err := gatebench.Steady(ctx, spec, 500_000, 7)
+	all, err := gatebench.RunSteadyStreams(ctx, spec, 500_000, 7)
 	for _, r := range all {
 		if r.Stream == name {
-			return figures{Worst: r.WorstNats, Switches: r.Withdrawals + r.Rollbacks, Old: 1 - r.Newest}, err
+			return caseMetrics{Worst: r.WorstNats, Switches: r.Withdrawals + r.Rollbacks, Old: 1 - r.Newest}, err
 		}
 	}
-	return figures{}, cmp.Or(err, fmt.Errorf("there is no case %q", name))
+	return caseMetrics{}, cmp.Or(err, fmt.Errorf("there is no case %q", name))
 }
 
 func printCase(name string) error {
-	f, err := measure(context.Background(), name)
+	f, err := runCase(context.Background(), name)
 	if err != nil {
 		return err
 	}
@@ -96,8 +96,8 @@ func printCase(name string) error {
 }
 
 // measureWithout runs a rule's case with a gate that lacks the rule.
-func measureWithout(root, dir string, r *rule) (f figures, err error) {
-	list, err := overlay.Write(root, dir, r.edits())
+func measureWithout(root, dir string, r *rule) (f caseMetrics, err error) {
+	list, err := overlay.Write(root, dir, r.disablingEdits())
 	if err != nil {
 		return f, err
 	}
@@ -124,7 +124,7 @@ func compareAll(w io.Writer) error {
 	var failures []error
 	for i := range rules {
 		r := &rules[i]
-		with, err := measure(context.Background(), r.needs)
+		with, err := runCase(context.Background(), r.needs)
 		if err != nil {
 			return fmt.Errorf("%s: %w", r.name, err)
 		}
@@ -132,7 +132,7 @@ func compareAll(w io.Writer) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", r.name, err)
 		}
-		how := worse(with, without)
+		how := describeRegression(with, without)
 		if how == "" {
 			failures = append(failures, fmt.Errorf("%s: case %s has %+v with the rule and %+v without; delete the rule or find a case", r.name, r.needs, with, without))
 		}

@@ -20,7 +20,7 @@ func TestTable(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, r := range rules {
-		if _, err := overlay.Apply(root, r.edits()); err != nil {
+		if _, err := overlay.Apply(root, r.disablingEdits()); err != nil {
 			t.Errorf("%s: %v", r.name, err)
 		}
 		if !regexp.MustCompile(`(?m)^\| ` + r.name + ` \|.*` + regexp.QuoteMeta("`"+r.needs+"`")).Match(page) {

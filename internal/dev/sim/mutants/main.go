@@ -52,7 +52,7 @@ func run(args []string, out io.Writer) int {
 			continue
 		}
 		tried++
-		how, err := prove(root, tmp, m, *n)
+		how, err := buildAndRun(root, tmp, m, *n)
 		switch {
 		case err != nil:
 			survived++
@@ -71,9 +71,9 @@ func run(args []string, out io.Writer) int {
 	return 0
 }
 
-// prove builds a variant and runs it. It returns the assertion that caught the variant, or "" if it survived.
-func prove(root, tmp string, m mutant, n int) (string, error) {
-	list, err := overlay.Write(root, tmp, m.overlay())
+// buildAndRun builds a variant and runs it. It returns the assertion that caught the variant, or "" if it survived.
+func buildAndRun(root, tmp string, m mutant, n int) (string, error) {
+	list, err := overlay.Write(root, tmp, m.overlayEdits())
 	if err != nil {
 		return "", err
 	}
@@ -102,16 +102,16 @@ func prove(root, tmp string, m mutant, n int) (string, error) {
 	if !errors.As(err, &exit) {
 		return "", err
 	}
-	return assertion(string(output))
+	return failedAssertion(string(output))
 }
 
 // failure matches output that begins with a failed assertion, as command schedules or the tests of package roles print
 // it. The runtime reports a panic or a timeout without such a line.
 var failure = regexp.MustCompile(`\A(?:(schedule \d+, staleness -?\d+: .*)|(?:\s*--- FAIL: .*\n)+\s+(\w+_test\.go:\d+: .*))`)
 
-// assertion returns the failed assertion in the output of a failed run. It returns an error if the run failed in
+// failedAssertion returns the failed assertion in the output of a failed run. It returns an error if the run failed in
 // another way, because a crash does not show that the simulator would notice the bug.
-func assertion(output string) (string, error) {
+func failedAssertion(output string) (string, error) {
 	m := failure.FindStringSubmatch(output)
 	if m == nil {
 		lines := strings.Split(strings.TrimSpace(output), "\n")
@@ -124,8 +124,8 @@ func assertion(output string) (string, error) {
 	return line, nil
 }
 
-// overlay returns the edits of a variant.
-func (m mutant) overlay() (out []overlay.Edit) {
+// overlayEdits returns the edits of a variant.
+func (m mutant) overlayEdits() (out []overlay.Edit) {
 	for _, e := range m.edits {
 		out = append(out, overlay.Edit{File: e.file, Old: e.old, New: e.new})
 	}

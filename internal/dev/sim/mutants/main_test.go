@@ -15,7 +15,7 @@ func TestReplacementsFit(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, m := range mutants {
-		if _, err := overlay.Apply(root, m.overlay()); err != nil {
+		if _, err := overlay.Apply(root, m.overlayEdits()); err != nil {
 			t.Errorf("%s: %v", m.name, err)
 		}
 	}
@@ -39,7 +39,7 @@ func TestOnlyAssertionsCatch(t *testing.T) {
 		{"flag provided but not defined: -schedules\n", ""},
 		{"", ""},
 	} {
-		got, err := assertion(c.output)
+		got, err := failedAssertion(c.output)
 		if got != c.want || (err == nil) != (c.want != "") {
 			t.Errorf("%q: got %q, %v; want %q", c.output, got, err, c.want)
 		}

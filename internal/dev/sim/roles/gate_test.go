@@ -169,7 +169,7 @@ func (c *cluster) auditGate() {
 	if len(uncounted) != 1 {
 		c.errorf("rows were counted twice or skipped: the decisions leave out these numbers of rows: %v", uncounted)
 	}
-	chain, err := registry.Champions(b, jobName)
+	chain, err := registry.ChampionChain(b, jobName)
 	c.excused(err)
 	numbers, err := chain.List(ctx, 0)
 	c.excused(err)

@@ -177,7 +177,7 @@ func (s *counts) Rows(_, table int, ids []uint64, values []float32) error {
 		for i := range ids {
 			page := t.Weight(values[i*t.Width() : (i+1)*t.Width()])
 			for _, n := range page[:16] {
-				s.pages[windowed.Owner(page)] += int64(n)
+				s.pages[windowed.OwnerPartition(page)] += int64(n)
 			}
 		}
 		return nil
@@ -199,7 +199,7 @@ func (s *counts) Aux(int, string, []byte) error { return nil }
 // a record.
 func (c *cluster) audit(log []arrow.RecordBatch) *snapshot.Manifest {
 	ctx := context.Background()
-	chain, err := snapshot.Snapshots(c.store.in, jobName)
+	chain, err := snapshot.ManifestChain(c.store.in, jobName)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -207,7 +207,7 @@ func (c *cluster) audit(log []arrow.RecordBatch) *snapshot.Manifest {
 	if c.excused(err) {
 		return nil
 	}
-	taken, err := snapshot.Taken(ctx, c.store.in, jobName)
+	taken, err := snapshot.CollectedSnapshots(ctx, c.store.in, jobName)
 	if c.excused(err) {
 		return nil
 	}
@@ -296,7 +296,7 @@ func (c *cluster) count(m *snapshot.Manifest, log []arrow.RecordBatch) {
 
 // serves checks that the version that a replica has begun to serve was published.
 func (c *cluster) serves(by string, version int64) {
-	chain, err := registry.Champions(c.store.in, jobName)
+	chain, err := registry.ChampionChain(c.store.in, jobName)
 	if err != nil {
 		panic(err)
 	}
@@ -316,11 +316,11 @@ func (c *cluster) serves(by string, version int64) {
 // served waits until every replica serves the job's final version, and checks that version's counts.
 func (c *cluster) served(log []arrow.RecordBatch) {
 	ctx := context.Background()
-	chain, err := snapshot.Snapshots(c.store.in, jobName)
+	chain, err := snapshot.ManifestChain(c.store.in, jobName)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	_, end, err := snapshot.Latest(ctx, chain)
+	_, end, err := snapshot.LatestRecordNumber(ctx, chain)
 	if c.excused(err) || end == nil {
 		return
 	}

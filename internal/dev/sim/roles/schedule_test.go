@@ -124,11 +124,11 @@ func (c *cluster) peek(ctx context.Context, number func(int) int) {
 
 // lateFence appends a fence record to the chain, like a former leader that was paused just before writing it.
 func (c *cluster) lateFence(ctx context.Context) error {
-	chain, err := snapshot.Snapshots(c.store.in, jobName)
+	chain, err := snapshot.ManifestChain(c.store.in, jobName)
 	if err != nil {
 		return err
 	}
-	n, _, err := snapshot.Latest(ctx, chain)
+	n, _, err := snapshot.LatestRecordNumber(ctx, chain)
 	if err != nil || n == 0 {
 		return err
 	}

@@ -30,8 +30,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine/cuda/cudatest"
 )
 
-// part is the result of one check.
-type part struct {
+// checkResult is the result of one check.
+type checkResult struct {
 	Name    string  `json:"name"`
 	Passed  bool    `json:"passed"`
 	Skipped string  `json:"skipped,omitempty"` // reason why the check was skipped
@@ -45,7 +45,7 @@ type result struct {
 	CUDA    string               `json:"cuda"` // CUDA version that the driver supports
 	Numeric []string             `json:"profiles"`
 	Machine report.Machine       `json:"machine"`
-	Parts   []part               `json:"parts"`
+	Parts   []checkResult        `json:"parts"`
 	Speed   *report.Report       `json:"speed,omitempty"`
 	Jobs    []*bench.TrainResult `json:"jobs,omitempty"` // results of the job on the GPU, then on the CPU
 }
@@ -77,7 +77,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	do := func(name string, f func() error) {
 		began := time.Now()
 		err := f()
-		p := part{Name: name, Passed: err == nil, Seconds: time.Since(began).Seconds()}
+		p := checkResult{Name: name, Passed: err == nil, Seconds: time.Since(began).Seconds()}
 		var left skipped
 		switch {
 		case errors.As(err, &left):
@@ -101,11 +101,11 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	do("tests", func() error {
 		if tests == "" {
 			tests = filepath.Join(dir, "cuda.test")
-			if err := command(ctx, "go", "test", "-c", "-o", tests, "./internal/engine/cuda"); err != nil {
+			if err := runWithRealGPU(ctx, "go", "test", "-c", "-o", tests, "./internal/engine/cuda"); err != nil {
 				return err
 			}
 		}
-		return command(ctx, tests, "-test.timeout=30m")
+		return runWithRealGPU(ctx, tests, "-test.timeout=30m")
 	})
 	do("sanitizer", func() error {
 		if _, err := exec.LookPath("compute-sanitizer"); err != nil {
@@ -113,7 +113,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		}
 		for _, tool := range []string{"memcheck", "racecheck", "initcheck", "synccheck"} {
 			// The sanitizer must follow child processes, because the tests run the driver in one.
-			if err := command(ctx, "compute-sanitizer", "--tool", tool, "--target-processes", "all", "--error-exitcode", "1", tests, "-test.run", "TestAgreesWithNative", "-test.timeout=30m"); err != nil {
+			if err := runWithRealGPU(ctx, "compute-sanitizer", "--tool", tool, "--target-processes", "all", "--error-exitcode", "1", tests, "-test.run", "TestAgreesWithNative", "-test.timeout=30m"); err != nil {
 				return fmt.Errorf("%s: %w", tool, err)
 			}
 		}
@@ -123,7 +123,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		res.Speed, err = bench.GPU(ctx, bench.GPUConfig{Batch: *batch, Least: time.Second, Runs: 3})
 		return err
 	})
-	do("clicks", func() error { return clicks(ctx, res, dir, *rows) })
+	do("clicks", func() error { return compareDeepFMAUC(ctx, res, dir, *rows) })
 	b, err := json.MarshalIndent(res, "", "  ")
 	if err != nil {
 		return err
@@ -140,8 +140,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	return nil
 }
 
-// clicks trains DeepFM on the GPU and on the CPU, and checks that the AUCs differ by at most 0.001.
-func clicks(ctx context.Context, res *result, dir string, rows int64) error {
+// compareDeepFMAUC trains DeepFM on the GPU and on the CPU, and checks that the AUCs differ by at most 0.001.
+func compareDeepFMAUC(ctx context.Context, res *result, dir string, rows int64) error {
 	for _, device := range []string{"cuda", "cpu"} {
 		job, err := bench.ClicksJob(bench.ClicksJobConfig{Model: "deepfm", Batch: 2048, Device: device})
 		if err != nil {
@@ -165,8 +165,8 @@ type skipped string
 
 func (s skipped) Error() string { return string(s) }
 
-// command runs a program with the real GPU enabled. If the program fails, the error includes the end of its output.
-func command(ctx context.Context, name string, args ...string) error {
+// runWithRealGPU runs a program with the real GPU enabled. If the program fails, the error includes the end of its output.
+func runWithRealGPU(ctx context.Context, name string, args ...string) error {
 	cmd := exec.CommandContext(ctx, name, args...)
 	// TIDEMILL_TEST_LONG enables all test cases
 	cmd.Env = append(os.Environ(), cudatest.RealEnvironment+"=1", "TIDEMILL_TEST_LONG=1")

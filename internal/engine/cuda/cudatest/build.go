@@ -23,17 +23,17 @@ import (
 //go:embed standin
 var source embed.FS
 
-// built holds the paths of the stand-in GPU driver's library and, if that library needs it, of the AddressSanitizer
+// standInPaths holds the paths of the stand-in GPU driver's library and, if that library needs it, of the AddressSanitizer
 // runtime.
-type built struct{ library, sanitizer string }
+type standInPaths struct{ library, sanitizer string }
 
 // build compiles the stand-in driver. The error wraps errors.ErrUnsupported if this machine cannot build it.
-var build = sync.OnceValues(func() (built, error) {
+var build = sync.OnceValues(func() (standInPaths, error) {
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
-		return built{}, fmt.Errorf("%w: the stand-in for a GPU's driver runs only on linux/amd64", errors.ErrUnsupported)
+		return standInPaths{}, fmt.Errorf("%w: the stand-in for a GPU's driver runs only on linux/amd64", errors.ErrUnsupported)
 	}
 	if _, err := exec.LookPath("g++"); err != nil {
-		return built{}, fmt.Errorf("%w: the stand-in for a GPU's driver needs g++", errors.ErrUnsupported)
+		return standInPaths{}, fmt.Errorf("%w: the stand-in for a GPU's driver needs g++", errors.ErrUnsupported)
 	}
 	read := kernels.PTX
 	switch file := os.Getenv(PTXEnvironment); file {
@@ -45,14 +45,14 @@ var build = sync.OnceValues(func() (built, error) {
 	}
 	ptx, err := read()
 	if err != nil {
-		return built{}, err
+		return standInPaths{}, err
 	}
 	return fromPTX(ptx)
 })
 
 // fromSource builds the stand-in GPU driver from the kernels' source, kernels.cu. It uses AddressSanitizer if the
 // compiler has it.
-func fromSource() (b built, err error) {
+func fromSource() (b standInPaths, err error) {
 	args := []string{"-O2", "-g1", "-shared"}
 	// If the compiler lacks libasan.so, it prints the bare name instead of a path.
 	if out, err := exec.Command("g++", "-print-file-name=libasan.so").Output(); err == nil && filepath.IsAbs(strings.TrimSpace(string(out))) {
@@ -66,7 +66,7 @@ func fromSource() (b built, err error) {
 
 // fromPTX builds the stand-in from PTX translated to C++. Each kernel is a separate object file, so changing one kernel
 // recompiles only that one.
-func fromPTX(ptx []byte) (built, error) {
+func fromPTX(ptx []byte) (standInPaths, error) {
 	parts := kernels.Split(ptx)
 	objects := make([]string, len(parts)+1)
 	var g errgroup.Group
@@ -88,10 +88,10 @@ func fromPTX(ptx []byte) (built, error) {
 		})
 	}
 	if err := g.Wait(); err != nil {
-		return built{}, err
+		return standInPaths{}, err
 	}
 	library, err := compile(".so", "", slices.Concat([]string{"-shared"}, objects, []string{"-ldl"})...)
-	return built{library: library}, err
+	return standInPaths{library: library}, err
 }
 
 // compile runs g++ in a folder with all sources, and returns its output file. Outputs are kept in the temporary folder under a hash of

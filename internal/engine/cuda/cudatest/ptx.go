@@ -67,7 +67,7 @@ func translate(ptx string, first int) (string, error) {
 		text, _, _ = strings.Cut(text, "//")
 		text = strings.TrimSpace(text)
 		if m := instructionLine.FindStringSubmatch(text); m != nil && text[0] != '.' {
-			s, err := statement(m[3], operandText.FindAllString(m[4], -1), line)
+			s, err := translateInstruction(m[3], operandText.FindAllString(m[4], -1), line)
 			if err != nil {
 				return "", fmt.Errorf("line %d of the PTX: %w", line, err)
 			}
@@ -99,8 +99,8 @@ func translate(ptx string, first int) (string, error) {
 	return b.String(), nil
 }
 
-// statement translates one instruction.
-func statement(opcode string, o []string, line int) (string, error) {
+// translateInstruction translates one instruction.
+func translateInstruction(opcode string, o []string, line int) (string, error) {
 	switch opcode {
 	case "ret":
 		return "return;", nil
@@ -116,11 +116,11 @@ func statement(opcode string, o []string, line int) (string, error) {
 	typ := parts[len(parts)-1]
 	if m := memoryOpcode.FindStringSubmatch(opcode); m != nil {
 		if m[1] == "st" && len(o) == 2 {
-			return fmt.Sprintf("*%s = %s;", pointer(o[0], m[2], typ, 1, line), get(o[1], typ)), nil
+			return fmt.Sprintf("*%s = %s;", checkedAddress(o[0], m[2], typ, 1, line), readOperand(o[1], typ)), nil
 		} else {
 			n := len(o) - 1
 			if m[1] == "ld" {
-				return fmt.Sprintf("%s *v = %s;%s", typ, pointer(o[n], m[2], typ, n, line), setAll(o[:n], typ)), nil
+				return fmt.Sprintf("%s *v = %s;%s", typ, checkedAddress(o[n], m[2], typ, n, line), setAll(o[:n], typ)), nil
 			}
 		}
 	}
@@ -129,7 +129,7 @@ func statement(opcode string, o []string, line int) (string, error) {
 		return "", fmt.Errorf("%s is unknown; add it to cudatest/ptx.go", opcode)
 	}
 	types := map[byte]string{'$': typ, '#': strings.Replace(typ, "s", "u", 1), '@': "u32", '?': "pred"}
-	expression = placeholder.ReplaceAllStringFunc(expression, func(p string) string { return get(o[p[1]-'0'], types[p[0]]) })
+	expression = placeholder.ReplaceAllStringFunc(expression, func(p string) string { return readOperand(o[p[1]-'0'], types[p[0]]) })
 	switch {
 	case parts[0] == "setp":
 		typ = "pred"
@@ -139,22 +139,22 @@ func statement(opcode string, o []string, line int) (string, error) {
 		typ = typ[:1] + "64"
 	}
 	if to, inRange, ok := strings.Cut(o[0], "|"); ok { // a shuffle has a second result, a predicate
-		return set(to, typ, expression) + set(inRange, "pred", "true"), nil
+		return assignRegister(to, typ, expression) + assignRegister(inRange, "pred", "true"), nil
 	}
-	return set(o[0], typ, expression), nil
+	return assignRegister(o[0], typ, expression), nil
 }
 
-// pointer returns the checked address of n values, for an operand such as [%rd1+8].
-func pointer(operand, space, typ string, n, line int) string {
+// checkedAddress returns the checked address of n values, for an operand such as [%rd1+8].
+func checkedAddress(operand, space, typ string, n, line int) string {
 	base, offset, _ := strings.Cut(strings.Trim(operand, "[]"), "+")
 	if space == "param" {
 		space = "global"
 	}
-	return fmt.Sprintf("(%s *)in_%s(%s + %s, %d * sizeof(%[1]s), %[6]d)", typ, space, get(base, "u64"), get(cmp.Or(offset, "0"), "u64"), n, line)
+	return fmt.Sprintf("(%s *)in_%s(%s + %s, %d * sizeof(%[1]s), %[6]d)", typ, space, readOperand(base, "u64"), readOperand(cmp.Or(offset, "0"), "u64"), n, line)
 }
 
-// get returns an operand as a value of a type.
-func get(operand, typ string) string {
+// readOperand returns an operand as a value of a type.
+func readOperand(operand, typ string) string {
 	switch {
 	case builtins[operand] != "":
 		return "(" + typ + ")" + builtins[operand]
@@ -170,15 +170,15 @@ func get(operand, typ string) string {
 	return "(" + typ + ")" + operand + "ull"
 }
 
-// set assigns an expression of a type to a register.
-func set(register, typ, expression string) string {
+// assignRegister assigns an expression of a type to a register.
+func assignRegister(register, typ, expression string) string {
 	return fmt.Sprintf(" _%s = %s;", register[1:], convert("("+typ+")("+expression+")", typ, registerType(register)))
 }
 
 func getAll(operands []string, typ string) string {
 	var values []string
 	for _, o := range operands {
-		values = append(values, get(o, typ))
+		values = append(values, readOperand(o, typ))
 	}
 	return strings.Join(values, ", ")
 }
@@ -187,7 +187,7 @@ func getAll(operands []string, typ string) string {
 func setAll(registers []string, typ string) string {
 	var b strings.Builder
 	for i, r := range registers {
-		b.WriteString(set(r, typ, fmt.Sprintf("v[%d]", i)))
+		b.WriteString(assignRegister(r, typ, fmt.Sprintf("v[%d]", i)))
 	}
 	return b.String()
 }

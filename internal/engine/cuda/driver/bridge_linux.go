@@ -62,7 +62,7 @@ func (b *bridge) begin() (err error) {
 	if err != nil {
 		return fmt.Errorf("%w: cannot share memory with the GPU driver's process: %w", ErrSetup, err)
 	}
-	program, remove, err := unpack()
+	program, remove, err := writeBridgeExecutable()
 	if err != nil {
 		return fmt.Errorf("%w: cannot write the GPU driver's helper program: %w", ErrSetup, patherr.Cause(err))
 	}
@@ -102,9 +102,9 @@ func (b *bridge) begin() (err error) {
 	return nil
 }
 
-// unpack writes the bridge's executable to an in-memory file, or to a temporary file if that cannot be executed. It
+// writeBridgeExecutable writes the bridge's executable to an in-memory file, or to a temporary file if that cannot be executed. It
 // returns the path and a cleanup function.
-func unpack() (string, func(), error) {
+func writeBridgeExecutable() (string, func(), error) {
 	if fd, err := unix.MemfdCreate("tidemill-gpu", unix.MFD_CLOEXEC); err == nil {
 		f := os.NewFile(uintptr(fd), "program")
 		path := fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), fd)

@@ -7,7 +7,7 @@
 // A Driver represents the bridge process, with the library's version and the devices. A Lane is a thread in that
 // process that has a device's context; one goroutine at a time may use it. Its methods queue calls, and Do executes
 // them in order, in one round trip. Handing over a whole batch of copies, kernel launches and the final wait thus costs
-// a few microseconds. The host memory for device copies is shared by both processes (see Pinned).
+// a few microseconds. The host memory for device copies is shared by both processes (see PinnedMemory).
 //
 // An error from the library is an *Error. It wraps one of the kinds ErrMissing, ErrOld, ErrSetup, ErrBusy, ErrMemory
 // and ErrLost, which indicate the remedy. After ErrLost the Driver is unusable.

@@ -37,7 +37,7 @@ type Driver struct {
 	addresses [functions]uint64
 
 	mu       sync.Mutex // guards the fields below, and all calls on the control lane
-	control  *Lane      // driver thread without a device context, used for setup calls
+	control  *Thread    // driver thread without a device context, used for setup calls
 	contexts map[int]uint64
 	lost     error
 }
@@ -47,7 +47,7 @@ type Driver struct {
 func Open(library string) (*Driver, error) {
 	if library == "" {
 		library = Library
-		if !attached() {
+		if !hasNVIDIADevice() {
 			return nil, fmt.Errorf("%w: this system has no NVIDIA driver", ErrMissing)
 		}
 	}
@@ -73,15 +73,15 @@ func (d *Driver) Close() {
 	d.bridge.close()
 }
 
-// Lost returns the error that made the Driver unusable, or nil.
-func (d *Driver) Lost() error {
+// FatalError returns the error that made the Driver unusable, or nil.
+func (d *Driver) FatalError() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.lost
 }
 
-// lose marks the Driver as unusable and ends its process. It returns the first such error.
-func (d *Driver) lose(err error) error {
+// markUnusable marks the Driver as unusable and ends its process. It returns the first such error.
+func (d *Driver) markUnusable(err error) error {
 	d.mu.Lock()
 	if d.lost == nil {
 		d.lost = err
@@ -99,12 +99,12 @@ func (d *Driver) load(library string) error {
 		return err
 	}
 	d.control = l
-	if d.addresses[strncpy], err = l.plain(d.bridge.dlsym, 0, l.text(names[strncpy])); err != nil {
+	if d.addresses[strncpy], err = l.callLibc(d.bridge.dlsym, 0, l.writeText(names[strncpy])); err != nil {
 		return err
 	}
-	text := l.text(library)
+	text := l.writeText(library)
 	const now = 2 // the dlopen flag RTLD_NOW
-	handle, err := l.plain(d.bridge.dlopen, text, now)
+	handle, err := l.callLibc(d.bridge.dlopen, text, now)
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (d *Driver) load(library string) error {
 		return fmt.Errorf("%w: the driver's library does not load: %s", ErrMissing, d.loaderError())
 	}
 	for f, name := range names {
-		if d.addresses[f], err = l.plain(d.bridge.dlsym, handle, l.text(name)); err != nil {
+		if d.addresses[f], err = l.callLibc(d.bridge.dlsym, handle, l.writeText(name)); err != nil {
 			return err
 		}
 		if d.addresses[f] == 0 {
@@ -120,9 +120,9 @@ func (d *Driver) load(library string) error {
 		}
 	}
 	l.call(cuInit, 0)
-	version := l.slot()
+	version := l.newResultSlot()
 	l.call(cuDriverGetVersion, version.at)
-	count := l.slot()
+	count := l.newResultSlot()
 	l.call(cuDeviceGetCount, count.at)
 	if err := l.Do(); err != nil {
 		return err
@@ -146,44 +146,44 @@ func (d *Driver) load(library string) error {
 // loaderError returns the dynamic loader's message for its last failure.
 func (d *Driver) loaderError() string {
 	l := d.control
-	at, err := l.plain(d.bridge.dlerror)
+	at, err := l.callLibc(d.bridge.dlerror)
 	if err != nil || at == 0 {
 		return "no reason is given"
 	}
 	l.clearText()
-	if _, err := l.plain(d.addresses[strncpy], l.textAt(), at, textSize-1); err != nil {
+	if _, err := l.callLibc(d.addresses[strncpy], l.textBufferAddress(), at, textSize-1); err != nil {
 		return err.Error()
 	}
 	return l.readText()
 }
 
 // device queries the properties of device i.
-func (l *Lane) device(i int) (Device, error) {
+func (l *Thread) device(i int) (Device, error) {
 	const processors, major, minor = 16, 75, 76 // values of the CU_DEVICE_ATTRIBUTE_… constants
-	handle := l.slot()
+	handle := l.newResultSlot()
 	l.call(cuDeviceGet, handle.at, uint64(i))
 	if err := l.Do(); err != nil {
 		return Device{}, err
 	}
 	of := uint64(uint32(handle.value()))
 	l.clearText()
-	l.call(cuDeviceGetName, l.textAt(), textSize-1, of)
-	memory := l.slot()
+	l.call(cuDeviceGetName, l.textBufferAddress(), textSize-1, of)
+	memory := l.newResultSlot()
 	l.call(cuDeviceTotalMem, memory.at, of)
-	var values [3]slot
+	var values [3]resultSlot
 	for k, attribute := range []uint64{processors, major, minor} {
-		values[k] = l.slot()
+		values[k] = l.newResultSlot()
 		l.call(cuDeviceGetAttribute, values[k].at, attribute, of)
 	}
 	if err := l.Do(); err != nil {
 		return Device{}, err
 	}
-	whole := func(s slot) int { return int(int32(s.value())) }
+	whole := func(s resultSlot) int { return int(int32(s.value())) }
 	return Device{Name: l.readText(), Memory: int64(memory.value()), Processors: whole(values[0]), Major: whole(values[1]), Minor: whole(values[2])}, nil
 }
 
 // NewLane starts a thread with the context of a device. device is an index into Devices.
-func (d *Driver) NewLane(device int) (*Lane, error) {
+func (d *Driver) NewLane(device int) (*Thread, error) {
 	if device < 0 || device >= len(d.Devices) {
 		return nil, fmt.Errorf("%w: device %d does not exist (number of GPUs: %d)", ErrMissing, device, len(d.Devices))
 	}
@@ -214,16 +214,16 @@ func (d *Driver) context(device int) (uint64, error) {
 	}
 	// Waiting threads sleep instead of spinning, because the CPU is needed to prepare batches.
 	const blocking = 4 // the context flag CU_CTX_SCHED_BLOCKING_SYNC
-	var context slot
-	handle := l.slot()
+	var context resultSlot
+	handle := l.newResultSlot()
 	l.call(cuDeviceGet, handle.at, uint64(device))
-	code, err := l.do()
+	code, err := l.executeAndDeliver()
 	if err == nil && code == nil {
 		of := uint64(uint32(handle.value()))
-		context = l.slot()
+		context = l.newResultSlot()
 		l.call(cuDevicePrimaryCtxSetFlags, of, blocking)
 		l.call(cuDevicePrimaryCtxRetain, context.at, of)
-		code, err = l.do()
+		code, err = l.executeAndDeliver()
 	}
 	if err == nil && code == nil {
 		c = context.value()
@@ -234,7 +234,7 @@ func (d *Driver) context(device int) (uint64, error) {
 }
 
 // startLane starts another thread in the bridge process.
-func (d *Driver) startLane() (*Lane, error) {
+func (d *Driver) startLane() (*Thread, error) {
 	at, err := d.bridge.take(laneSize)
 	if err != nil {
 		return nil, err
@@ -248,10 +248,10 @@ func (d *Driver) startLane() (*Lane, error) {
 		defer d.mu.Unlock()
 		return nil, d.lost
 	}
-	failed, err := d.control.run(d.bridge.start, d.bridge.base+uint64(at))
+	failed, err := d.control.callByAddress(d.bridge.start, d.bridge.base+uint64(at))
 	d.mu.Unlock()
 	if err != nil {
-		return nil, d.lose(err)
+		return nil, d.markUnusable(err)
 	}
 	if int32(failed) != 0 {
 		d.bridge.give(at, laneSize)
@@ -293,10 +293,10 @@ func (t *tail) String() string {
 	return string(bytes.ToValidUTF8(t.last, []byte("?")))
 }
 
-// attached reports whether the OS kernel has an NVIDIA device or driver. The check avoids starting a process on
+// hasNVIDIADevice reports whether the OS kernel has an NVIDIA device or driver. The check avoids starting a process on
 // machines without a GPU. The driver creates its device files on first use, so a machine may have the driver but no
 // device files.
-func attached() bool {
+func hasNVIDIADevice() bool {
 	for _, name := range []string{"/dev/nvidiactl", "/dev/nvidia0", "/dev/dxg", "/proc/driver/nvidia/version", "/sys/module/nvidia"} {
 		if _, err := os.Stat(name); !errors.Is(err, os.ErrNotExist) {
 			return true

@@ -39,10 +39,10 @@ const (
 	TensorCores = 80
 )
 
-// For returns the PTX to load on a GPU with the given compute capability. For a GPU without suitable tensor cores
+// PTXFor returns the PTX to load on a GPU with the given compute capability. For a GPU without suitable tensor cores
 // (below TensorCores), the PTX omits the kernels that use them. It also omits the occupancy hints, which ask for more
 // blocks per multiprocessor than such a GPU can hold. All other instructions are the same.
-func For(capability int) ([]byte, error) {
+func PTXFor(capability int) ([]byte, error) {
 	ptx, err := PTX()
 	if err != nil || capability >= TensorCores {
 		return ptx, err

@@ -19,7 +19,7 @@ func TestAssemblerAcceptsThePTX(t *testing.T) {
 		arch := "sm_" + strconv.Itoa(capability)
 		t.Run(arch, func(t *testing.T) {
 			t.Parallel()
-			ptx, err := For(capability)
+			ptx, err := PTXFor(capability)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -63,12 +63,12 @@ func run() error {
 	if err := checkVersion(version); err != nil {
 		return err
 	}
-	s.took("build and check the shim", began)
+	s.logDuration("build and check the shim", began)
 	headers, err := s.command("go", "mod", "download", "-json", binding)
 	if err != nil {
 		return err
 	}
-	include, err := field(headers, "Dir")
+	include, err := jsonStringField(headers, "Dir")
 	if err != nil {
 		return err
 	}
@@ -103,8 +103,8 @@ func checkVersion(version string) error {
 	return fmt.Errorf("the library is TensorFlow %s, but the engine needs 2.%d or a later 2.x: unset LIBTENSORFLOW, or point it to a supported version", version, oldest)
 }
 
-// field returns a string field of a JSON object that the go command printed with one field per line.
-func field(text, name string) (string, error) {
+// jsonStringField returns a string field of a JSON object that the go command printed with one field per line.
+func jsonStringField(text, name string) (string, error) {
 	for line := range strings.Lines(text) {
 		if v, ok := strings.CutPrefix(strings.TrimSpace(line), strconv.Quote(name)+": "); ok {
 			return strconv.Unquote(strings.TrimSuffix(v, ","))
@@ -127,6 +127,6 @@ func (s *setup) command(name string, args ...string) (string, error) {
 	return out.String(), nil
 }
 
-func (s *setup) took(what string, began time.Time) {
+func (s *setup) logDuration(what string, began time.Time) {
 	fmt.Fprintf(os.Stderr, "tensorflow: %s: %.1f s\n", what, time.Since(began).Seconds())
 }

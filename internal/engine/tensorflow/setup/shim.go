@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// entry returns the assembly code of the shim's function i, which jumps through slot i of the function table.
-func entry(i int) string {
+// trampolineAssembly returns the assembly code of the shim's function i, which jumps through slot i of the function table.
+func trampolineAssembly(i int) string {
 	if runtime.GOARCH == "arm64" {
 		return fmt.Sprintf(`adrp x16, tm_tensorflow_slots+%d\nldr x16, [x16, :lo12:tm_tensorflow_slots+%d]\nbr x16\n`, 8*i, 8*i)
 	}
@@ -33,7 +33,7 @@ func shimSource(dir string) string {
 	}
 	b.WriteString("};\n")
 	for i, s := range symbols {
-		fmt.Fprintf(&b, "__asm__(\".text\\n.p2align 4\\n.globl %s\\n.type %s, %%function\\n%s:\\n%s\");\n", s, s, s, entry(i))
+		fmt.Fprintf(&b, "__asm__(\".text\\n.p2align 4\\n.globl %s\\n.type %s, %%function\\n%s:\\n%s\");\n", s, s, s, trampolineAssembly(i))
 	}
 	b.WriteString(gone)
 	b.WriteString(loader)

@@ -35,7 +35,7 @@ func (s *setup) libtensorflow() (string, error) {
 		return filepath.Abs(dir)
 	}
 	dir := filepath.Join(s.cache, release, "lib")
-	if complete(dir) {
+	if hasAllLibraries(dir) {
 		return dir, nil
 	}
 	w, ok := wheels[runtime.GOOS+"/"+runtime.GOARCH]
@@ -59,17 +59,17 @@ func (s *setup) libtensorflow() (string, error) {
 	if err := unpack(file, filepath.Join(tmp, "lib")); err != nil {
 		return "", fmt.Errorf("unpack %s: %w", filepath.Base(file), err)
 	}
-	s.took("unpack", began)
+	s.logDuration("unpack", began)
 	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
 		return "", err
 	}
-	if err := os.Rename(filepath.Join(tmp, "lib"), dir); err != nil && !complete(dir) {
+	if err := os.Rename(filepath.Join(tmp, "lib"), dir); err != nil && !hasAllLibraries(dir) {
 		return "", err
 	}
 	return dir, nil
 }
 
-func complete(dir string) bool {
+func hasAllLibraries(dir string) bool {
 	return !slices.ContainsFunc(libraries, func(name string) bool {
 		_, err := os.Stat(filepath.Join(dir, name))
 		return err != nil
@@ -90,7 +90,7 @@ func (s *setup) fetch(dir, platform, sum string) (string, error) {
 	if err != nil || len(found) != 1 {
 		return "", fmt.Errorf("pip left %d wheels instead of one", len(found))
 	}
-	s.took("fetch", began)
+	s.logDuration("fetch", began)
 	if sum == "" {
 		return found[0], nil
 	}

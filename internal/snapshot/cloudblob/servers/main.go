@@ -37,11 +37,11 @@ func run(moto, gcs string, args []string) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Minute)
 	defer cancel()
-	s3, err := port()
+	s3, err := freePort()
 	if err != nil {
 		return err
 	}
-	gs, err := port()
+	gs, err := freePort()
 	if err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func oneWriter(port string) (address string, stop func(), err error) {
 	return "http://" + l.Addr().String(), func() { _ = server.Close() }, nil
 }
 
-func port() (string, error) {
+func freePort() (string, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err

@@ -45,7 +45,7 @@ func (c lz4Codec) Decode(dst, src []byte) []byte {
 
 // DecodeWithError implements compress.ErrorCodec.
 func (lz4Codec) DecodeWithError(dst, src []byte) ([]byte, error) {
-	if out, ok := hadoop(dst, src); ok {
+	if out, ok := decodeHadoopLZ4(dst, src); ok {
 		return out, nil
 	}
 	n, err := lz4.UncompressBlock(src, dst)
@@ -55,7 +55,7 @@ func (lz4Codec) DecodeWithError(dst, src []byte) ([]byte, error) {
 	return dst[:n], nil
 }
 
-func hadoop(dst, src []byte) ([]byte, bool) {
+func decodeHadoopLZ4(dst, src []byte) ([]byte, bool) {
 	at := 0
 	for len(src) > 0 {
 		if len(src) < 8 {

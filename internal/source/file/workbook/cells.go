@@ -14,29 +14,29 @@ import (
 
 // This file converts the cells of a sheet to text.
 
-// format is the kind of value that a number format shows.
-type format int
+// formatKind is the kind of value that a number format shows.
+type formatKind int
 
 const (
-	plain    format = iota
-	date            // a date, with or without a time of day
-	clock           // hours, minutes or seconds without a date
-	duration        // elapsed time that can exceed a day, such as [h]:mm
+	plain    formatKind = iota
+	date                // a date, with or without a time of day
+	clock               // hours, minutes or seconds without a date
+	duration            // elapsed time that can exceed a day, such as [h]:mm
 	percent
 )
 
-// cells reads the cells of one sheet.
-type cells struct {
+// cellReader reads the cells of one sheet.
+type cellReader struct {
 	f         *excelize.File
 	sheet     string
 	since1904 bool
-	formats   map[int]format // cached formats, by style id
+	formats   map[int]formatKind // cached formats, by style id
 	notices   []string
 	noticed   map[string]bool // notices already recorded, keyed by their text without the cell name
 }
 
 // notice records a remark about a cell or range. Each remark is recorded only for the first cell that has it.
-func (c *cells) notice(cell, remark string) {
+func (c *cellReader) notice(cell, remark string) {
 	if !c.noticed[remark] {
 		c.noticed[remark], c.notices = true, append(c.notices, fmt.Sprintf(remark, cell))
 	}
@@ -48,8 +48,8 @@ func cellName(column, row int) string {
 	return name
 }
 
-// filled counts the cells of a row that are not empty.
-func filled(row []string) (n int) {
+// countNonEmpty counts the cells of a row that are not empty.
+func countNonEmpty(row []string) (n int) {
 	for _, text := range row {
 		if text != "" {
 			n++
@@ -58,9 +58,9 @@ func filled(row []string) (n int) {
 	return n
 }
 
-// convert replaces the raw cell values in rows with their text form. top is the index of the first row that may be the
+// convertToText replaces the raw cell values in rows with their text form. top is the index of the first row that may be the
 // header.
-func (c *cells) convert(rows [][]string, top int) error {
+func (c *cellReader) convertToText(rows [][]string, top int) error {
 	for i, row := range rows {
 		for k, text := range row {
 			var err error
@@ -87,7 +87,7 @@ func (e *formulaError) Error() string {
 
 // checkEmpty checks whether an empty cell has a formula without a stored result. That is an error in a data cell, and a
 // notice elsewhere.
-func (c *cells) checkEmpty(cell string, data bool) error {
+func (c *cellReader) checkEmpty(cell string, data bool) error {
 	formula, err := c.f.GetCellFormula(c.sheet, cell)
 	if err != nil || formula == "" {
 		return err
@@ -101,7 +101,7 @@ func (c *cells) checkEmpty(cell string, data bool) error {
 }
 
 // value returns a cell's value in a plain, machine-readable form.
-func (c *cells) value(column, row int, text string) (string, error) {
+func (c *cellReader) value(column, row int, text string) (string, error) {
 	number, err := strconv.ParseFloat(text, 64)
 	if err != nil {
 		return strings.TrimSpace(text), nil // the cell is not a number, so keep its text
@@ -117,7 +117,7 @@ func (c *cells) value(column, row int, text string) (string, error) {
 	case excelize.CellTypeSharedString, excelize.CellTypeInlineString, excelize.CellTypeFormula:
 		return text, nil // a string cell keeps its text, such as 007
 	}
-	shown, err := c.format(cell)
+	shown, err := c.formatKindAt(cell)
 	if err != nil {
 		return "", err
 	}
@@ -140,8 +140,8 @@ func (c *cells) value(column, row int, text string) (string, error) {
 	return strconv.FormatFloat(number, 'f', -1, 64), nil
 }
 
-// format returns the kind of a cell's number format.
-func (c *cells) format(cell string) (format, error) {
+// formatKindAt returns the kind of a cell's number format.
+func (c *cellReader) formatKindAt(cell string) (formatKind, error) {
 	style, err := c.f.GetCellStyle(c.sheet, cell)
 	if err != nil {
 		return plain, err
@@ -149,7 +149,7 @@ func (c *cells) format(cell string) (format, error) {
 	shown, ok := c.formats[style]
 	if !ok {
 		if s, err := c.f.GetStyle(style); err == nil {
-			shown = formatOf(s.NumFmt, s.CustomNumFmt)
+			shown = classifyFormat(s.NumFmt, s.CustomNumFmt)
 		} else if style != 0 { // a workbook without styles also lacks the default style 0, which is not an error
 			return plain, err
 		}
@@ -167,8 +167,8 @@ var (
 	bracketed = regexp.MustCompile(`\[[^\]]*\]`)
 )
 
-// formatOf classifies a number format, given as Excel's built-in format id or as a custom format string.
-func formatOf(number int, custom *string) format {
+// classifyFormat classifies a number format, given as Excel's built-in format id or as a custom format string.
+func classifyFormat(number int, custom *string) formatKind {
 	if custom != nil && *custom != "" {
 		code := strings.ToLower(literal.ReplaceAllString(*custom, ""))
 		first, _, _ := strings.Cut(bracketed.ReplaceAllString(code, ""), ";")
@@ -199,10 +199,10 @@ func formatOf(number int, custom *string) format {
 	return plain
 }
 
-// unmerge copies the value of a merged range to each of its cells, but only in rows that have other values too. In the
+// fillMergedRanges copies the value of a merged range to each of its cells, but only in rows that have other values too. In the
 // title and header rows (up to index top) it does not copy sideways, because such a range is a title or a heading over
 // several columns. The argument width limits the number of cells to which a row grows.
-func (c *cells) unmerge(rows [][]string, top, width int) error {
+func (c *cellReader) fillMergedRanges(rows [][]string, top, width int) error {
 	ranges, err := c.f.GetMergeCells(c.sheet, true)
 	if err != nil {
 		return err
@@ -226,7 +226,7 @@ func (c *cells) unmerge(rows [][]string, top, width int) error {
 		value := rows[first][left]
 		for i := first; value != "" && i < min(last, len(rows)); i++ {
 			row := slices.Concat(rows[i], make([]string, max(0, right-len(rows[i]))))
-			if filled(row) == filled(row[left:right]) {
+			if countNonEmpty(row) == countNonEmpty(row[left:right]) {
 				continue // the row has no other values: it is a note below the table, or the lower half of a tall row
 			}
 			for k := left; k < right; k++ {

@@ -120,7 +120,7 @@ func TestErrorsNameTheCell(t *testing.T) {
 			c.Rows.Release()
 		}
 	}
-	if !strings.HasPrefix(err.Error(), `t.xlsx:4:3: sheet "Sheet1", cell C4: `) || file.Describe(rs).Sheet != "Sheet1" {
+	if !strings.HasPrefix(err.Error(), `t.xlsx:4:3: sheet "Sheet1", cell C4: `) || file.DetectionOf(rs).Sheet != "Sheet1" {
 		t.Error(err)
 	}
 }

@@ -67,7 +67,7 @@ func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error)
 	}
 	var s *Sheet
 	if err == nil {
-		s, err = write(f, sheet, rows)
+		s, err = writeCSV(f, sheet, rows)
 	}
 	if formula, ok := errors.AsType[*formulaError](err); ok {
 		return nil, damaged("sheet %q: %v", "open the workbook in a spreadsheet program and save it, or write values instead of formulas", sheet, formula)
@@ -115,8 +115,8 @@ func isTable(rows [][]string) bool {
 	return wide >= leastWide || len(rows) > mostOnCover
 }
 
-// write converts the rows of a sheet to CSV.
-func write(f *excelize.File, name string, rows [][]string) (*Sheet, error) {
+// writeCSV converts the rows of a sheet to CSV.
+func writeCSV(f *excelize.File, name string, rows [][]string) (*Sheet, error) {
 	props, err := f.GetWorkbookProps()
 	if err != nil {
 		return nil, err
@@ -125,12 +125,12 @@ func write(f *excelize.File, name string, rows [][]string) (*Sheet, error) {
 	for _, row := range rows {
 		width = max(width, len(row))
 	}
-	top := max(0, slices.IndexFunc(rows, func(row []string) bool { return filled(row) > 1 }))
-	c := cells{f: f, sheet: name, since1904: props.Date1904 != nil && *props.Date1904, formats: map[int]format{}, noticed: map[string]bool{}}
-	if err := c.convert(rows, top); err != nil {
+	top := max(0, slices.IndexFunc(rows, func(row []string) bool { return countNonEmpty(row) > 1 }))
+	c := cellReader{f: f, sheet: name, since1904: props.Date1904 != nil && *props.Date1904, formats: map[int]formatKind{}, noticed: map[string]bool{}}
+	if err := c.convertToText(rows, top); err != nil {
 		return nil, err
 	}
-	if err := c.unmerge(rows, top, width); err != nil {
+	if err := c.fillMergedRanges(rows, top, width); err != nil {
 		return nil, err
 	}
 	s := &Sheet{name: name, notices: c.notices}

@@ -62,20 +62,20 @@ func Start(t testing.TB) *Broker {
 		"broker.session.timeout.ms=2000", "broker.heartbeat.interval.ms=400",
 		"log.cleaner.dedupe.buffer.size=16777216",
 	}, "\n") + "\n"
-	if err := os.WriteFile(b.settings(), []byte(settings), 0o644); err != nil {
+	if err := os.WriteFile(b.propertiesPath(), []byte(settings), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	id := b.tool("random-uuid")
-	b.tool("format", "--standalone", "-t", id, "-c", b.settings())
+	id := b.runStorageTool("random-uuid")
+	b.runStorageTool("format", "--standalone", "-t", id, "-c", b.propertiesPath())
 	t.Cleanup(b.Kill)
 	b.Restart()
 	return b
 }
 
-func (b *Broker) settings() string { return filepath.Join(b.dir, "server.properties") }
+func (b *Broker) propertiesPath() string { return filepath.Join(b.dir, "server.properties") }
 
-// tool runs Kafka's storage tool.
-func (b *Broker) tool(args ...string) string {
+// runStorageTool runs Kafka's storage tool.
+func (b *Broker) runStorageTool(args ...string) string {
 	b.t.Helper()
 	cmd := process.Command("java", append([]string{"-Dorg.slf4j.simpleLogger.defaultLogLevel=off", "-cp", filepath.Join(b.jars, "*"), "kafka.tools.StorageTool"}, args...)...)
 	out, err := cmd.CombinedOutput()
@@ -106,7 +106,7 @@ func FreePorts(t testing.TB, n int) []string {
 func (b *Broker) Restart() {
 	b.t.Helper()
 	b.output.Reset()
-	b.cmd = process.Command("java", "-Xmx512m", "-XX:+UseSerialGC", "-cp", filepath.Join(b.jars, "*"), "kafka.Kafka", b.settings())
+	b.cmd = process.Command("java", "-Xmx512m", "-XX:+UseSerialGC", "-cp", filepath.Join(b.jars, "*"), "kafka.Kafka", b.propertiesPath())
 	b.cmd.Stdout, b.cmd.Stderr = &b.output, &b.output
 	if err := b.cmd.Start(); err != nil {
 		b.t.Fatal(err)

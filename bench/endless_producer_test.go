@@ -1,0 +1,71 @@
+package bench
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/spec"
+)
+
+// A snapshot passes the check if it counts each acknowledged row once. It fails if a row is missing or counted twice.
+func TestEndlessIsCounted(t *testing.T) {
+	doc, err := spec.Parse([]byte(endlessJob), "job.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := model.Compile(doc.Spec, endlessSchema)
+	if err != nil {
+		t.Fatal(err)
+	}
+	schema, err := model.EncodeSchema(endlessSchema)
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := &endlessProducer{text: "x"}
+	var blocks []engine.Inputs
+	for n := range 1100 { // enough blocks for some ids to repeat
+		first := n * endlessBlock
+		for i := range endlessBlock {
+			e.ids[(first+i)%endlessSlots]++
+			e.rows++
+		}
+		var in engine.Inputs
+		block := e.block(first)
+		err := m.Plan.Sparse(m.Plan.NewWorkspace(), &in, block, nil)
+		block.Release()
+		if err != nil {
+			t.Fatal(err)
+		}
+		blocks = append(blocks, in)
+	}
+	layout := snapshot.Layout{Tables: make([]snapshot.TableLayout, 1)}
+	man := &snapshot.Manifest{Number: 1, Spec: *doc.Spec, Schema: schema, Examples: e.rows, Cut: tidemill.Cut{e.rows}, Layout: layout}
+	read := func(change func(*countingParams)) func(*countingParams) error {
+		return func(s *countingParams) error {
+			s.bias = float32(e.rows)
+			for _, in := range blocks {
+				for _, id := range in.IDs[:2*in.N] {
+					s.counts[id]++
+				}
+			}
+			change(s)
+			return nil
+		}
+	}
+	if err := e.verifyCounts(t.Context(), man, read(func(*countingParams) {})); err != nil {
+		t.Fatal(err)
+	}
+	id := blocks[0].IDs[0]
+	for what, change := range map[string]func(*countingParams){
+		"a row less": func(s *countingParams) { s.counts[id]--; s.bias-- }, "a row twice": func(s *countingParams) { s.counts[id]++ },
+		"an id too many": func(s *countingParams) { s.counts[1]++ }, "one in the place of another": func(s *countingParams) { s.counts[id]++; s.counts[blocks[1].IDs[0]]-- },
+	} {
+		if err := e.verifyCounts(t.Context(), man, read(change)); !errors.Is(err, tidemill.ErrCorrupt) {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+}

@@ -1,0 +1,118 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/bench/workload"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/spec"
+)
+
+// writeSynthetic writes a version of an untrained model over clicks, of about the given size in bytes. That suffices
+// for serving benchmarks, where only a model's size and kind matter. The weights are derived from the version number,
+// so different versions give different answers.
+func writeSynthetic(ctx context.Context, b *blob.Bucket, clicks *workload.Clicks, name string, job ClicksJobConfig, number, bytes int64) error {
+	f, err := syntheticFiles(clicks, name, job, number, bytes)
+	if err != nil {
+		return fmt.Errorf("cannot build a synthetic version: %w", err)
+	}
+	return snapshot.WriteVersion(ctx, b, f)
+}
+
+// knownRows is the number of initial clicks whose ids are all present in a synthetic version.
+const knownRows = 2000
+
+// syntheticFiles returns the files that writeSynthetic writes.
+func syntheticFiles(clicks *workload.Clicks, name string, job ClicksJobConfig, number, bytes int64) (*snapshot.VersionFiles, error) {
+	yaml, err := ClicksJob(job)
+	if err != nil {
+		return nil, err
+	}
+	doc, err := spec.Parse(yaml, "job")
+	if err != nil {
+		return nil, err
+	}
+	s := *doc.Spec
+	s.Model = name
+	m, err := model.Compile(&s, clicks.Schema())
+	if err != nil {
+		return nil, err
+	}
+	f := &snapshot.VersionFiles{
+		Version: tidemill.Version{Model: name, Number: number, Job: name, Lineage: "1", Cut: tidemill.Cut{number}, SpecHash: s.Hash(), Created: time.Now(), Profile: m.Engine.Profile()},
+		Spec:    s,
+	}
+	if f.SchemaIPC, err = model.EncodeSchema(clicks.Schema()); err != nil {
+		return nil, err
+	}
+	state := m.Plan.NewState()
+	if m.Plan.HasLearnedState() {
+		if f.Transforms, err = state.AppendBinary(nil); err != nil {
+			return nil, err
+		}
+	}
+	rows := clicks.Batch(0, knownRows)
+	defer rows.Release()
+	var in engine.Inputs
+	if err := m.Plan.Sparse(m.Plan.NewWorkspace(), &in, rows, state); err != nil {
+		return nil, err
+	}
+	r := rand.New(rand.NewPCG(uint64(number), 1))
+	widths := int64(0)
+	for _, t := range m.Layout.Tables {
+		widths += int64(8 + 4*t.Dim)
+	}
+	for t, lookups := range engine.Lookups(nil, &engine.Scratch{}, &in, m.Engine) {
+		table := snapshot.VersionTable{TableSpec: m.Layout.Tables[t].TableSpec, IDs: append([]uint64(nil), lookups.Unique...)}
+		for int64(len(table.IDs)) < bytes/widths {
+			table.IDs = append(table.IDs, tidemill.Mix(uint64(len(table.IDs)))>>1) // duplicates are very unlikely
+		}
+		table.Weights = make([]float32, len(table.IDs)*table.Dim)
+		for i := range table.Weights {
+			table.Weights[i] = (r.Float32() - 0.5) / 4
+		}
+		f.Tables = append(f.Tables, table)
+	}
+	for _, t := range m.Layout.Tensors {
+		v := snapshot.FrozenTensor{TensorSpec: t.TensorSpec, Values: make([]float32, t.Len())}
+		for i := range v.Values {
+			v.Values[i] = (r.Float32() - 0.5) / 16
+		}
+		f.Tensors = append(f.Tensors, v)
+	}
+	return f, nil
+}
+
+// perturbVersion returns a copy of f with the given version number, in which 1 % of the parameter rows are changed. The number
+// selects the rows.
+func perturbVersion(f *snapshot.VersionFiles, number int64) *snapshot.VersionFiles {
+	v := *f
+	v.Version.Number, v.Version.Cut = number, tidemill.Cut{number}
+	v.Tables = append([]snapshot.VersionTable(nil), f.Tables...)
+	for i := range v.Tables {
+		t := &v.Tables[i]
+		t.Weights = append([]float32(nil), t.Weights...)
+		for k, id := range t.IDs {
+			if h := tidemill.Mix(id + uint64(number)); h%100 == 0 {
+				for j := range t.Dim {
+					t.Weights[k*t.Dim+j] += float32(h>>40)/(1<<26) - 0.125
+				}
+			}
+		}
+	}
+	return &v
+}
+
+// promoteVersion makes the given version serve, by appending a champion record with the number seq.
+func promoteVersion(ctx context.Context, chain *snapshot.Chain, name string, seq, version int64) error {
+	return registry.AppendChampion(ctx, chain, tidemill.Champion{Model: name, Seq: seq, Version: version, Kind: "promote", By: "bench", Why: "next version in the benchmark", At: time.Now()})
+}

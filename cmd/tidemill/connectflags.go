@@ -1,0 +1,80 @@
+package main
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/rpc"
+)
+
+// dataDirFlag adds --data-dir. The default is resolved at run time, so that the help text is the same for every user.
+func dataDirFlag(cmd *cobra.Command, dir *string, what string) {
+	cmd.Flags().StringVar(dir, "data-dir", "", what+` (default: $TIDEMILL_DATA_DIR, else "tidemill" in the user's configuration folder, else ./tidemill-data)`)
+	_ = cmd.MarkFlagDirname("data-dir")
+}
+
+// securityFlags adds the TLS flags.
+func securityFlags(cmd *cobra.Command, s *rpc.Security) {
+	f := cmd.Flags()
+	f.StringVar(&s.Cert, "tls-cert", "", "PEM file of this process's certificate")
+	f.StringVar(&s.Key, "tls-key", "", "PEM file of the key for --tls-cert")
+	f.StringVar(&s.CA, "tls-ca", "", "PEM file of the trusted certificate authorities")
+	for _, name := range []string{"tls-cert", "tls-key", "tls-ca"} {
+		_ = cmd.MarkFlagFilename(name, "pem", "crt", "key")
+		groupFlags(cmd, tlsGroup, name)
+	}
+}
+
+// accessFlags adds the flags for authenticating to an external stream. They name files rather than secrets, because a
+// command line is visible to other users.
+func accessFlags(cmd *cobra.Command, a *broker.Access) {
+	f := cmd.Flags()
+	f.StringVar(&a.User, "stream-user", "", "user name for the stream, with --stream-password-file")
+	f.StringVar(&a.PasswordFile, "stream-password-file", "", "file that holds the password for --stream-user")
+	f.StringVar(&a.TokenFile, "stream-token-file", "", "file that holds an authentication token for the stream")
+	f.StringVar(&a.NKeyFile, "stream-nkey", "", "file that holds an nkey seed for the stream")
+	f.StringVar(&a.Credentials, "stream-creds", "", "credentials file (.creds) for the stream")
+	f.StringVar(&a.TLS.CA, "stream-tls-ca", "", "PEM file of the CA that signed the stream's certificate, if it differs from --tls-ca")
+	f.StringVar(&a.TLS.Cert, "stream-tls-cert", "", "PEM file of a client certificate for the stream")
+	f.StringVar(&a.TLS.Key, "stream-tls-key", "", "PEM file of the key for --stream-tls-cert")
+	groupFlags(cmd, natsGroup, "stream-user")
+	for _, name := range []string{"stream-password-file", "stream-token-file", "stream-nkey", "stream-creds", "stream-tls-ca", "stream-tls-cert", "stream-tls-key"} {
+		_ = cmd.MarkFlagFilename(name)
+		groupFlags(cmd, natsGroup, name)
+	}
+}
+
+// streamFlags adds --stream-url and the flags for authenticating to the stream.
+func streamFlags(cmd *cobra.Command, p *connect.Target, url *string) {
+	cmd.Flags().StringVar(url, "stream-url", "", "nats://HOST:PORT of the stream; separate several servers with commas (default: that of the node in --data-dir)")
+	groupFlags(cmd, natsGroup, "stream-url")
+	accessFlags(cmd, &p.Access)
+}
+
+// targetFlags adds the flags that select a node.
+func targetFlags(cmd *cobra.Command, p *connect.Target) {
+	cmd.Flags().StringVar(&p.Server, "server", "", "RPC address of any node, HOST:PORT (default: that of the node in --data-dir, else "+node.DefaultRPC+")")
+	dataDirFlag(cmd, &p.DataDir, "data directory of a local node, from which its address is read")
+	groupFlags(cmd, serverGroup, "server", "data-dir")
+	securityFlags(cmd, &p.Security)
+}
+
+// completeModel returns a function that completes a command's first argument with the names of the cluster's jobs.
+func completeModel(p *connect.Target) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, given []string, _ string) ([]string, cobra.ShellCompDirective) {
+		if len(given) > 0 {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		return p.JobNames(cmd.Context()), cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+// streamTargetFlags adds the flags of a command that connects only to the stream.
+func streamTargetFlags(cmd *cobra.Command, p *connect.Target, url *string) {
+	streamFlags(cmd, p, url)
+	dataDirFlag(cmd, &p.DataDir, "data directory of a local node, from which its stream's address is read")
+	groupFlags(cmd, serverGroup, "data-dir")
+	securityFlags(cmd, &p.Security)
+}

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/jobfile"
+)
+
+// columnsShown is the maximum number of inferred columns that are listed individually.
+const columnsShown = 40
+
+// showChoice prints the inferred use of each column. It prints nothing if c is nil, which means that the job lists its
+// features.
+func showChoice(w io.Writer, c *tidemill.Choice) {
+	if c == nil {
+		return
+	}
+	fmt.Fprintf(w, "\nColumns, inferred from %s rows\n", display.Count(int64(c.Rows)))
+	var rows [][]string
+	shown, rest := c.Columns, map[string]int{}
+	if len(shown) > columnsShown {
+		for _, u := range shown[columnsShown:] {
+			rest[u.As]++
+		}
+		shown = shown[:columnsShown]
+	}
+	for _, u := range shown {
+		rows = append(rows, []string{"  " + display.Clip(u.Name, 40), u.As, u.Why})
+	}
+	display.Table(w, "  COLUMN USED-AS WHY", rows)
+	if len(rest) > 0 {
+		var parts []string
+		for _, as := range []string{
+			tidemill.AsNumber, tidemill.AsBoth, tidemill.AsCategory, tidemill.AsWords, tidemill.AsNamed, tidemill.AsVector, tidemill.AsTime, tidemill.AsDate,
+			tidemill.AsCount, tidemill.AsEarlier, tidemill.AsLabel, tidemill.AsWeight, tidemill.AsKey, tidemill.AsLeftOut,
+		} {
+			if rest[as] > 0 {
+				parts = append(parts, fmt.Sprintf("%s: %d", as, rest[as]))
+			}
+		}
+		fmt.Fprintf(w, "  … and %d more (%s)\n", len(c.Columns)-columnsShown, strings.Join(parts, ", "))
+	}
+	for _, n := range c.Notes {
+		display.Paragraph(w, "  note: ", n)
+	}
+}
+
+// minimalJobFlags adds the flags that describe a job without a job file.
+func minimalJobFlags(f *pflag.FlagSet, j *jobfile.MinimalJob) {
+	f.StringVar(&j.Label, "label", "", "column to predict; all other settings are inferred from the data")
+	f.BoolVar(&j.Anomalies, "anomalies", false, "find unusual rows, without a label")
+	f.StringSliceVar(&j.By, "by", nil, "with --anomalies: columns of a key, such as the user, with whose earlier rows each row is also compared")
+	f.StringVar(&j.Alerts, "alerts", "", "with --anomalies: the budget of alerts (default: '1 in 1000')")
+	f.StringVar(&j.Model, "model", "", "name of the model")
+	f.StringVar(&j.Task, "task", "", "type of task: binary, regression or multiclass (default: inferred from the label's values)")
+	f.StringSliceVar(&j.Ignore, "ignore", nil, "columns to leave out, such as one that leaks the label")
+	f.Var(&j.Delay, "delay", "how late labels arrive (label.delay): 0, a duration such as 7d, a number of rows such as '50 rows', or forever")
+}

@@ -1,0 +1,89 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// The NATS server applies one limit to both reserved and stored bytes. At that limit it rejects every write, including
+// the records that are needed to delete old rows. So the server's limit is set unreachably high, and the account's
+// limit is recordReserve above the limit for topics. An empty stream reserves those recordReserve bytes, so only
+// records, which reserve nothing, can use them.
+const (
+	recordReserve  = 64 << 20
+	unlimitedStore = 1 << 60
+	reserveStream  = "TIDEMILL_ROOM"
+)
+
+// Use is the disk usage of a broker's streams, in bytes.
+type Use struct {
+	Stored   int64 // bytes stored by topics and records
+	Reserved int64 // bytes reserved by topics
+}
+
+// Use returns the current disk usage of the streams. It iterates over all streams, but does no I/O.
+func (b *Broker) Use() (Use, error) {
+	if err := b.Watchdog.CheckStalled(); err != nil {
+		return Use{}, err
+	}
+	var info *server.JSInfo
+	var err error
+	if hung := b.Watchdog.call(func() { info, err = b.srv.Jsz(nil) }); hung != nil {
+		return Use{}, hung
+	}
+	if err != nil {
+		return Use{}, fmt.Errorf("get the broker's disk usage: %w", err)
+	}
+	return Use{Stored: int64(info.Store), Reserved: max(0, int64(info.ReservedStore)-recordReserve)}, nil
+}
+
+// MaxStore is the limit that the broker was started with.
+func (b *Broker) MaxStore() int64 { return b.cfg.MaxStore }
+
+// SetStorageLimit sets the number of bytes that topics may reserve. However low it is, stored data is kept and records can be
+// written. The limit never drops below the bytes already stored or reserved, because the server would then also reject
+// requests that shrink a reservation.
+func (b *Broker) SetStorageLimit(bytes int64) error {
+	use, err := b.Use()
+	if err != nil {
+		return err
+	}
+	return setStorageLimit(b.srv, max(bytes, use.Stored, use.Reserved))
+}
+
+func setStorageLimit(srv *server.Server, bytes int64) error {
+	limits := server.JetStreamAccountLimits{
+		MaxMemory: -1, MaxStore: bytes + recordReserve, MaxStreams: -1, MaxConsumers: -1, MaxAckPending: -1, MemoryMaxStreamBytes: -1, StoreMaxStreamBytes: -1,
+	}
+	if err := srv.GlobalAccount().UpdateJetStreamLimits(map[string]server.JetStreamAccountLimits{"": limits}); err != nil {
+		return fmt.Errorf("set the broker's storage limit: %w", err)
+	}
+	return nil
+}
+
+// reserveForRecords creates the empty stream that reserves recordReserve bytes for records.
+func (b *Broker) reserveForRecords() error {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	nc, err := b.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer nc.Close()
+	js, err := jetstream.New(nc)
+	if err != nil {
+		return fmt.Errorf("reserve space for records: %w", err)
+	}
+	_, err = js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
+		Name: reserveStream, Description: "Stays empty: what it reserves is for Tidemill's records", Subjects: []string{"tm-room"},
+		Storage: jetstream.FileStorage, Discard: jetstream.DiscardNew, MaxBytes: recordReserve, MaxMsgs: 1,
+	})
+	if err != nil {
+		return fmt.Errorf("reserve space for records: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,180 @@
+package evalmetrics
+
+import (
+	"math"
+
+	"github.com/tidemill/tidemill"
+)
+
+// A PredictionSet collects labels with their predictions. It keeps all rows, because rank-based metrics such as AUC need them.
+type PredictionSet struct {
+	label       tidemill.LabelSpec
+	outputs     int
+	labels      []float64
+	weights     []float64 // weight of each row; nil while all weights are 1
+	predictions []float32 // predictions, [rows × outputs]
+	scores      bool      // true if the predictions only rank the rows, and are no probabilities
+}
+
+// New returns a PredictionSet for a model with this label.
+func New(label tidemill.LabelSpec) *PredictionSet {
+	return &PredictionSet{label: label, outputs: max(1, len(label.Classes))}
+}
+
+// NewScores returns a PredictionSet for a binary label and scores that only rank the rows. Its Result has no loss and no calibration.
+func NewScores(label tidemill.LabelSpec) *PredictionSet {
+	return &PredictionSet{label: label, outputs: 1, scores: true}
+}
+
+// Add adds a row's label, weight and prediction. The label is encoded as the model reads it: a class index, 0 or 1, or
+// the numeric value. The prediction excludes the label's offset.
+func (s *PredictionSet) Add(label, weight float64, prediction []float32) error {
+	if len(prediction) != s.outputs {
+		return tidemill.Invalid("a row has %d predictions, but its label needs %d", "", len(prediction), s.outputs)
+	}
+	if weight != 1 && s.weights == nil {
+		s.weights = make([]float64, len(s.labels), max(64, cap(s.labels)))
+		for i := range s.weights {
+			s.weights[i] = 1
+		}
+	}
+	s.labels, s.predictions = append(s.labels, label), append(s.predictions, prediction...)
+	if s.weights != nil {
+		s.weights = append(s.weights, weight)
+	}
+	return nil
+}
+
+// Rows returns the number of rows added.
+func (s *PredictionSet) Rows() int64 { return int64(len(s.labels)) }
+
+func (s *PredictionSet) weight(i int) float64 {
+	if s.weights == nil {
+		return 1
+	}
+	return s.weights[i]
+}
+
+// residual returns the prediction for row i minus its label.
+func (s *PredictionSet) residual(i int) float64 {
+	return float64(s.predictions[i]) - (s.labels[i] - s.label.Offset)
+}
+
+// Loss returns the log loss for classification or the RMSE for regression, as in Result. It returns NaN if the total
+// weight is 0.
+func (s *PredictionSet) Loss() float64 {
+	var loss, total float64
+	for i, y := range s.labels {
+		w, p := s.weight(i), s.predictions[i*s.outputs:(i+1)*s.outputs]
+		total += w
+		switch {
+		case s.label.Type == tidemill.Regression:
+			loss += w * s.residual(i) * s.residual(i)
+		case s.outputs > 1:
+			loss += w * logLoss(float64(p[int(y)]))
+		case y == 1:
+			loss += w * logLoss(float64(p[0]))
+		default:
+			loss += w * logLoss(1-float64(p[0]))
+		}
+	}
+	loss /= total
+	if s.label.Type == tidemill.Regression {
+		return math.Sqrt(loss)
+	}
+	return loss
+}
+
+// Result holds a model's quality metrics on some rows. A metric is nil if it is undefined for these rows, such as the
+// AUC when all labels are equal.
+type Result struct {
+	Rows int64 `json:"rows"`
+
+	// Classification metrics. ConstantLogLoss is the log loss of the constant baseline that predicts the class
+	// frequencies of these rows.
+	LogLoss          *float64 `json:"log_loss,omitempty"`
+	ConstantLogLoss  *float64 `json:"constant_log_loss,omitempty"`
+	AUC              *float64 `json:"auc,omitempty"` // area under the ROC curve; for multiclass labels, the mean of the one-versus-rest AUCs
+	AveragePrecision *float64 `json:"average_precision,omitempty"`
+	Brier            *float64 `json:"brier,omitempty"`
+	Accuracy         *float64 `json:"accuracy,omitempty"`
+	// Positives is the number of rows of the positive class, and PositiveRate their weighted share. Both are nil unless the label is binary.
+	Positives    *int64   `json:"positives,omitempty"`
+	PositiveRate *float64 `json:"positive_rate,omitempty"`
+	// Binary classification metrics, where a probability of at least 0.5 predicts the positive class.
+	Precision *float64 `json:"precision,omitempty"`
+	Recall    *float64 `json:"recall,omitempty"`
+	F1        *float64 `json:"f1,omitempty"`
+	// Confusion has a row for each true class and a column for each predicted class, in the order of Labels.
+	Labels      []string           `json:"labels,omitempty"`
+	Confusion   [][]float64        `json:"confusion_matrix,omitempty"`
+	Thresholds  []ThresholdMetrics `json:"thresholds,omitempty"`
+	Calibration []CalibrationBin   `json:"calibration,omitempty"`
+	Classes     []ClassMetrics     `json:"classes,omitempty"`
+
+	// Regression metrics, in the label's unit. ConstantRMSE is the RMSE of the constant baseline that predicts the mean
+	// label of these rows.
+	RMSE         *float64 `json:"rmse,omitempty"`
+	MAE          *float64 `json:"mae,omitempty"`
+	R2           *float64 `json:"r2,omitempty"`
+	MeanError    *float64 `json:"mean_error,omitempty"` // mean of prediction minus label; positive if predictions are too high
+	ConstantRMSE *float64 `json:"constant_rmse,omitempty"`
+	// Quantiles is set by the caller, for a model that has them.
+	Quantiles *Quantiles `json:"quantiles,omitempty"`
+}
+
+// A ThresholdMetrics holds the metrics when rows with a probability of at least At are predicted as positive.
+type ThresholdMetrics struct {
+	At        float64  `json:"at"`
+	Precision *float64 `json:"precision"`
+	Recall    *float64 `json:"recall"`
+	Share     float64  `json:"share"` // fraction of rows whose probability reaches the threshold
+}
+
+// A CalibrationBin is one point of the calibration curve. It summarizes the rows whose probability lies in one tenth of the range
+// from 0 to 1.
+type CalibrationBin struct {
+	From float64 `json:"from"`
+	To   float64 `json:"to"`
+	Rows int64   `json:"rows"`
+	Mean float64 `json:"mean_prediction"`
+	True float64 `json:"true_share"`
+}
+
+// ClassMetrics holds the one-versus-rest metrics of one class of a multiclass label.
+type ClassMetrics struct {
+	Class     string   `json:"class"`
+	Rows      int64    `json:"rows"`
+	Precision *float64 `json:"precision"`
+	Recall    *float64 `json:"recall"`
+	F1        *float64 `json:"f1"`
+	AUC       *float64 `json:"auc"`
+}
+
+// Result computes all metrics.
+func (s *PredictionSet) Result() Result {
+	r := Result{Rows: s.Rows()}
+	if r.Rows == 0 {
+		return r
+	}
+	switch {
+	case s.scores:
+		s.computeRankingMetrics(&r)
+	case s.label.Type == tidemill.Regression:
+		s.computeRegressionMetrics(&r)
+	case s.outputs > 1:
+		s.severalClasses(&r)
+	default:
+		s.twoClasses(&r)
+	}
+	return r
+}
+
+// ratio returns over/under, or nil if under is 0.
+func ratio(over, under float64) *float64 {
+	if under == 0 {
+		return nil
+	}
+	v := over / under
+	return &v
+}

@@ -1,0 +1,92 @@
+package feature
+
+import (
+	"encoding/binary"
+	"math/bits"
+
+	"golang.org/x/text/unicode/norm"
+)
+
+// hashTexts writes hashText of data[offs[i]:offs[i+1]] to dst[i]. For texts of 4 to 8 bytes, which is typical of ids
+// and hex hashes, it inlines XXH3's short-input case.
+func hashTexts(dst []uint64, seed uint64, data []byte, offs []int32) {
+	offs = offs[:len(dst)+1]
+	// Precompute the part of XXH3 for 4 to 8 bytes that depends only on the seed. It uses bytes 8 to 23 of XXH3's
+	// secret.
+	const secret = 0x1cad21f72c81017c ^ 0xdb979083e96dd4de
+	flip := secret - (seed ^ uint64(bits.ReverseBytes32(uint32(seed)))<<32)
+	const prime = 0x9fb21c651e98df25
+	from, empty := offs[0], hashText(seed, nil)
+	for i := range dst {
+		to := offs[i+1]
+		text := data[from:to]
+		from = to
+		if n := len(text); n >= 4 && n <= 8 {
+			h := (uint64(binary.LittleEndian.Uint32(text[n-4:])) + uint64(binary.LittleEndian.Uint32(text))<<32) ^ flip
+			h ^= bits.RotateLeft64(h, 49) ^ bits.RotateLeft64(h, 24)
+			h *= prime
+			h ^= h>>35 + uint64(n)
+			h *= prime
+			dst[i] = h ^ h>>28
+			continue
+		}
+		dst[i] = empty
+		if len(text) > 0 { // an empty text gets the precomputed hash; so does a null value, whose length is 0 too
+			dst[i] = hashText(seed, text)
+		}
+	}
+}
+
+// toNFC returns text in Unicode normalization form NFC, which merges letters with their combining accents.
+func toNFC(text []byte) []byte {
+	if ascii(text) || norm.NFC.IsNormal(text) {
+		return text
+	}
+	return norm.NFC.Bytes(text)
+}
+
+// textID hashes a text value to its id, after Unicode normalization if the field enables it.
+func (c *categoryEncoder) textID(text []byte) uint64 {
+	if c.composed {
+		text = toNFC(text)
+	}
+	return hashText(c.seed, text)
+}
+
+// rehashNonNFC recomputes the ids that hashTexts gave to texts that are not in NFC.
+func (c *categoryEncoder) rehashNonNFC(dst []uint64, data []byte, offs []int32) {
+	if ascii(data[offs[0]:offs[len(dst)]]) {
+		return
+	}
+	for i := range dst {
+		if text := data[offs[i]:offs[i+1]]; !ascii(text) && !norm.NFC.IsNormal(text) {
+			dst[i] = hashText(c.seed, norm.NFC.Bytes(text))
+		}
+	}
+}
+
+// ascii reports whether all bytes are below 0x80. Any substring of such text is valid UTF-8.
+func ascii(b []byte) bool {
+	var all uint64
+	for len(b) >= 32 {
+		all |= binary.LittleEndian.Uint64(b) | binary.LittleEndian.Uint64(b[8:]) | binary.LittleEndian.Uint64(b[16:]) | binary.LittleEndian.Uint64(b[24:])
+		b = b[32:]
+	}
+	for _, c := range b {
+		all |= uint64(c)
+	}
+	return all&0x8080808080808080 == 0
+}
+
+// allBytes returns the bytes of all values of t as one slice. It reports false if the layout has no offsets.
+func (t *textReader) allBytes() ([]byte, bool) {
+	switch {
+	case t.n == 0:
+		return nil, true
+	case t.o32 != nil:
+		return t.data[t.o32[t.off]:t.o32[t.off+t.n]], true
+	case t.o64 != nil:
+		return t.data[t.o64[t.off]:t.o64[t.off+t.n]], true
+	}
+	return nil, false
+}

@@ -1,0 +1,246 @@
+package feature
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/zone"
+)
+
+// Limits of a spec's features.
+const (
+	maxLearnRows = 1 << 20 // maximum number of values buffered while edges or a vocabulary are learned
+	maxMultiHot  = 1024    // maximum entries per row; kept small because duplicates are found by scanning
+	maxName      = 128
+)
+
+// Problem is one error in a spec's features, label, weight or time.
+type Problem struct {
+	// Path locates the problem in the spec, such as "features[2].clip". The key need not be present in the file.
+	Path   string
+	What   string // description of the problem, as one clause
+	Remedy string // advice on how to fix the problem; may be empty
+	// Line and Column give the position within the text at Path, counting from 1. They are 0 if the problem concerns
+	// the whole text.
+	Line, Column int
+}
+
+// Defaults fills in the default name of f and the default parameters of its transforms.
+func Defaults(f *tidemill.FeatureSpec) {
+	if f.Name == "" {
+		f.Name = f.Column
+		if len(f.Cross) > 0 {
+			f.Name = strings.Join(f.Cross, "_x_")
+		}
+	}
+	if b := f.Bucketize; b != nil && b.Quantiles != 0 && b.LearnRows == 0 {
+		b.LearnRows = 1000
+	}
+	if v := f.Vocabulary; v != nil && v.LearnRows != 0 && v.MaxSize == 0 {
+		v.MaxSize = 10_000
+	}
+	if m := f.MultiHot; m != nil {
+		if m.Separator == "" {
+			m.Separator = " "
+		}
+		if m.Max == 0 {
+			m.Max = 64
+		}
+	}
+}
+
+// SetTypeDefaults fills in the defaults that depend on column types. If the spec's rules edition is tidemill.RulesStart or
+// later, numeric features are standardized unless they set Raw. Complete does nothing if schema is nil.
+func SetTypeDefaults(s *tidemill.Spec, schema *arrow.Schema) {
+	if !startsFromLabelStats(s) || schema == nil {
+		return
+	}
+	schema = ExtendSchema(s, schema)
+	for i := range s.Features {
+		f := &s.Features[i]
+		at := findColumn(schema, f.Column, 0)
+		if at < 0 || f.Raw || f.Standardize != nil {
+			continue
+		}
+		if c := classOf(schema.Field(at).Type); (c.isNumeric() || c == classBool || f.Length > 0) && inputKindOf(f, c) == roleDense {
+			f.Standardize = &tidemill.Standardize{}
+		}
+	}
+}
+
+// inputKind is the kind of model input that a feature becomes.
+type inputKind uint8
+
+const (
+	roleUnknown  inputKind = iota // the role cannot be determined without the schema
+	roleDense                     // a dense number
+	roleBucket                    // a bucketized number
+	roleCategory                  // one category per row
+	roleMulti                     // several categories per row
+	roleCross
+	roleConstant // the same id in every row; used for the match strength of a feature with attention
+)
+
+func inputKindOf(f *tidemill.FeatureSpec, c typeClass) inputKind {
+	switch {
+	case len(f.Cross) > 0:
+		return roleCross
+	case f.MultiHot != nil:
+		return roleMulti
+	case f.Hash != nil || f.Vocabulary != nil || f.Part != "":
+		return roleCategory
+	case f.Bucketize != nil:
+		return roleBucket
+	case f.Impute != nil || HasNumericSteps(f) || f.Standardize != nil || f.Raw || f.Length != 0:
+		return roleDense
+	case c == classUnknown:
+		return roleUnknown
+	case c == classText:
+		return roleCategory
+	}
+	return roleDense
+}
+
+// Problems returns all problems in the features, label, weight and time of s. If schema is not nil, it also checks that
+// the columns exist and have types that the transforms accept. It does not modify s.
+func Problems(s *tidemill.Spec, schema *arrow.Schema) []Problem {
+	c := checker{s: s, schema: schema, lengths: map[string]int{}}
+	c.expressions()
+	if s.HasLabel() {
+		c.label()
+	}
+	c.anomalies()
+	if s.Weight != "" {
+		if cl, ok := c.columnClass("weight", s.Weight); ok && cl != classUnknown && !cl.isNumeric() {
+			c.add("weight", "", "column %q is %s and cannot be a weight", s.Weight, cl)
+		}
+	}
+	if s.Time.Column != "" {
+		if cl, ok := c.columnClass("time.column", s.Time.Column); ok && cl != classUnknown && cl != classTime && !cl.isNumeric() && cl != classText {
+			c.add("time.column", "use a timestamp, a date, a Unix time or text such as 2006-01-02T15:04:05Z", "column %q is %s and cannot be a time", s.Time.Column, cl)
+		} else if ok && cl == classFloat {
+			if t := c.schema.Field(findColumn(c.schema, s.Time.Column, 0)).Type; t.ID() == arrow.FLOAT32 || t.ID() == arrow.FLOAT16 {
+				c.add("time.column", "produce it as float64", "column %q is %s, which is too imprecise for Unix times", s.Time.Column, t)
+			}
+		}
+	}
+	if _, err := zone.New(s.Time.Zone); err != nil {
+		c.addZoneError("time.zone", err)
+	}
+	c.features()
+	return c.problems
+}
+
+func (c *checker) addZoneError(path string, err error) {
+	if in, ok := errors.AsType[*tidemill.InputError](err); ok {
+		c.add(path, in.Remedy, "%s", in.What)
+		return
+	}
+	c.add(path, "write a zone name such as Europe/Berlin", "%s", err)
+}
+
+type checker struct {
+	s        *tidemill.Spec
+	schema   *arrow.Schema // the topic's schema, extended by the job's computed columns
+	computed *expr.Columns
+	broken   map[string]bool // names of the computed columns whose expression is invalid
+	lengths  map[string]int  // the length of each column that features read as a vector
+	problems []Problem
+}
+
+// atProblemLimit reports whether the limit on reported problems has been reached.
+func (c *checker) atProblemLimit() bool { return len(c.problems) >= expr.MaxProblems }
+
+func (c *checker) add(path, remedy, what string, args ...any) {
+	if c.atProblemLimit() {
+		return
+	}
+	c.problems = append(c.problems, Problem{Path: path, What: fmt.Sprintf(what, args...), Remedy: remedy})
+}
+
+// columnClass returns the class of the named column; ok is false where it does not exist.
+func (c *checker) columnClass(path, name string) (cl typeClass, ok bool) {
+	if c.schema == nil || c.broken[name] || c.atProblemLimit() {
+		return classUnknown, true
+	}
+	i := findColumn(c.schema, name, 0)
+	if i >= 0 {
+		return classOf(c.schema.Field(i).Type), true
+	}
+	names := make([]string, c.schema.NumFields())
+	for i := range names {
+		names[i] = c.schema.Field(i).Name
+	}
+	c.add(path, suggestName(name, names), "topic %q has no column %q", c.s.Stream.Topic, name)
+	return classUnknown, false
+}
+
+// suggestName returns the remedy for an unknown name: the closest valid name, or a list of valid names.
+func suggestName(name string, valid []string) string {
+	if n := tidemill.Nearest(name, valid); n != "" {
+		return fmt.Sprintf("did you mean %q?", n)
+	}
+	const most = 12
+	if len(valid) == 0 {
+		return ""
+	}
+	if len(valid) > most {
+		return fmt.Sprintf("there are %s and %d more", strings.Join(valid[:most], ", "), len(valid)-most)
+	}
+	return "there are " + strings.Join(valid, ", ")
+}
+
+func (c *checker) features() {
+	s := c.s
+	if len(s.Features) == 0 {
+		c.add("features", "list at least one, e.g. - {column: price}", "the job has no features")
+	}
+	roles := make(map[string]inputKind, len(s.Features))
+	first := make(map[string]int, len(s.Features))
+	names := make([]string, 0, len(s.Features))
+	for i := range s.Features {
+		f := s.Features[i]
+		path := fmt.Sprintf("features[%d]", i)
+		named := tidemill.FeatureSpec{Name: f.Name, Column: f.Column, Cross: f.Cross}
+		Defaults(&named)
+		name := named.Name
+		r := c.feature(path, &f)
+		if name == "" || len(f.Cross) == 1 {
+			continue // the problem is already reported, and such a feature has no usable name to check
+		}
+		if len(name) > maxName || !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return r < ' ' }) {
+			c.add(path+".name", fmt.Sprintf("use at most %d bytes of plain text", maxName), "invalid feature name %q", name)
+		}
+		if j, dup := first[name]; dup {
+			c.add(path+".name", "give one of them a name: of its own", "feature %q is already defined, as features[%d]", name, j)
+			continue
+		}
+		first[name], roles[name] = i, r
+		names = append(names, name)
+	}
+	c.sharedIDs(roles)
+	for i := range s.Features {
+		f := &s.Features[i]
+		c.attention(fmt.Sprintf("features[%d]", i), f, roles, names)
+		for k, part := range f.Cross {
+			at := fmt.Sprintf("features[%d].cross[%d]", i, k)
+			r, ok := roles[part]
+			switch {
+			case c.atProblemLimit():
+				return
+			case !ok:
+				c.add(at, suggestName(part, names), "cross of unknown feature %q", part)
+			case r == roleCross:
+				c.add(at, "name the features that it crosses", "feature %q is a cross itself", part)
+			case r == roleDense:
+				c.add(at, "bucketize or hash it", "feature %q is a plain number and cannot be crossed", part)
+			}
+		}
+	}
+}

@@ -1,0 +1,97 @@
+// Package modeltest trains a model with the real worker and parameter server in one goroutine, without a stream or a
+// trainer. It lets tests check learning behaviour in milliseconds.
+package modeltest
+
+import (
+	"log/slog"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/ps"
+	"github.com/tidemill/tidemill/worker"
+)
+
+// MemoryTrainer trains a model in memory. Its methods fail the test if there is an error.
+type MemoryTrainer struct {
+	Model *model.Model
+
+	tb     testing.TB
+	server *ps.Inline
+	worker *worker.Inline
+}
+
+// New compiles the job in yaml for rows of a schema.
+func New(tb testing.TB, yaml string, schema *arrow.Schema) *MemoryTrainer {
+	tb.Helper()
+	const self = "test"
+	p := &MemoryTrainer{tb: tb}
+	doc, err := spec.Parse([]byte(yaml), "job.yaml")
+	p.must(err)
+	p.must(doc.Check(schema))
+	owner := []tidemill.Owner{{Member: self, Epoch: 1}}
+	a := tidemill.Assignment{
+		Job: doc.Spec.Model, Spec: *doc.Spec, Seq: 1, Generation: 1, State: tidemill.JobRunning, Cut: tidemill.Cut{0},
+		Program: jobrecord.Program, Partitions: owner, Shards: owner, Members: map[string]tidemill.Member{self: {ID: self}},
+	}
+	a.Spec.Shards = 1
+	a.Schema, err = model.EncodeSchema(schema)
+	p.must(err)
+	p.Model, err = model.Compile(&a.Spec, schema)
+	p.must(err)
+	p.server, err = ps.NewInline(tb.Context(), ps.Config{Member: self, Logger: slog.New(slog.DiscardHandler)}, a)
+	p.must(err)
+	p.worker, err = worker.NewInline(tb.Context(), &a, p.Model, p.server)
+	p.must(err)
+	return p
+}
+
+// TrainOnce trains once on rows, with the job's batch sizes.
+func (p *MemoryTrainer) TrainOnce(rows arrow.RecordBatch) {
+	p.tb.Helper()
+	at := p.worker.Added()
+	p.worker.Add(rows)
+	for at < p.worker.Added() {
+		size, _ := order.RoundSizeAt(p.Model.Spec, at)
+		size = min(size, p.worker.Added()-at)
+		_, err := p.worker.Train(p.tb.Context(), size, false)
+		p.must(err)
+		at += size
+	}
+}
+
+// Predict returns the predictions [rows × outputs] that a version of the model would make.
+func (p *MemoryTrainer) Predict(rows arrow.RecordBatch) []float32 {
+	p.tb.Helper()
+	live := predict.NewLive(p.Model, p.server)
+	p.must(live.Refresh())
+	predictions, err := live.Predict(nil, rows)
+	p.must(err)
+	return predictions
+}
+
+// Labels returns the labels of rows in the model's encoding.
+func (p *MemoryTrainer) Labels(rows arrow.RecordBatch) []float64 {
+	p.tb.Helper()
+	var in engine.Inputs
+	p.must(p.Model.Plan.Labels(&in, rows))
+	labels := make([]float64, len(in.Labels))
+	for i, y := range in.Labels {
+		labels[i] = float64(y)
+	}
+	return labels
+}
+
+func (p *MemoryTrainer) must(err error) {
+	p.tb.Helper()
+	if err != nil {
+		p.tb.Fatal(err)
+	}
+}

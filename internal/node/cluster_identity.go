@@ -1,0 +1,426 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+	"gocloud.dev/blob"
+	"gocloud.dev/gcerrors"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/backup"
+	"github.com/tidemill/tidemill/internal/cluster"
+	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// The cluster's name is stored in its stream, its object store and the data directory of each node. It reveals a volume
+// that is empty or belongs to another cluster. A node that mistook such a volume for a new cluster would number
+// versions from 1 again, and acknowledge rows that are later lost.
+const (
+	clusterKey  = backup.ClusterKey  // key in the record store, and file name in a data directory
+	clusterBlob = backup.ClusterFile // blob name in the object store
+)
+
+// clusterIdentity is the record of the cluster's name in a data directory, the stream or the store.
+type clusterIdentity struct {
+	ID string `json:"id"`
+	// Epoch is the highest lease epoch that this node has held. Recreated lease stores continue above it, regardless of
+	// the clock. It is stored only in data directories.
+	Epoch uint64 `json:"epoch,omitempty"`
+	// Telling is true while the cluster's name is being written to the stream and the store, so that an interrupted
+	// node can finish writing it.
+	Telling bool `json:"telling,omitempty"`
+	// Begins is true while the cluster's name is new and provisional. If another node writes its own name to the stream
+	// and the store first, that name wins.
+	Begins bool `json:"begins,omitempty"`
+}
+
+// parseIdentity parses the record of the cluster's name. part describes the record's source, for error messages.
+func parseIdentity(b []byte, part string) (clusterIdentity, error) {
+	var i clusterIdentity
+	if backup.IsMarker(b) {
+		return i, incompleteRestore(part)
+	}
+	if err := snapshot.Unseal(b, &i); err != nil || i.ID == "" {
+		return i, fmt.Errorf("the name of the cluster cannot be read: %w", tidemill.ErrCorrupt)
+	}
+	return i, nil
+}
+
+func readIdentity(dir string) (clusterIdentity, error) {
+	b, err := os.ReadFile(filepath.Join(dir, clusterKey))
+	if errors.Is(err, os.ErrNotExist) {
+		return clusterIdentity{}, nil
+	}
+	if err != nil {
+		return clusterIdentity{}, fmt.Errorf("read the cluster's name in the data directory: %w", patherr.Cause(err))
+	}
+	i, err := parseIdentity(b, "the data directory")
+	if err != nil && !errors.Is(err, ErrIncompleteRestore) {
+		return i, fmt.Errorf("file %s in the data directory: %w", clusterKey, err)
+	}
+	return i, err
+}
+
+func writeIdentity(dir string, i clusterIdentity) error {
+	b, err := snapshot.Seal(i)
+	if err != nil {
+		return err
+	}
+	return writeClusterFile(dir, b)
+}
+
+func writeClusterFile(dir string, b []byte) error {
+	tmp := filepath.Join(dir, clusterKey+".tmp")
+	if err := os.WriteFile(tmp, b, 0o600); err != nil {
+		return dirError(err)
+	}
+	return os.Rename(tmp, filepath.Join(dir, clusterKey))
+}
+
+// CheckStream returns an error if the stream belongs to a different cluster than the node in the data directory dir. If
+// the directory has no cluster name, or the stream cannot be read, it returns nil.
+func CheckStream(ctx context.Context, nc *nats.Conn, dir string) error {
+	own, err := readIdentity(dir)
+	if err != nil || own.ID == "" {
+		return err
+	}
+	there, err := ClusterOf(ctx, nc)
+	switch {
+	case errors.Is(err, jetstream.ErrKeyNotFound), errors.Is(err, jetstream.ErrBucketNotFound):
+	case errors.Is(err, ErrIncompleteRestore):
+		return err
+	case err != nil:
+		return nil // the caller gets the error when it uses the stream
+	}
+	if there != own.ID {
+		return errWrongCluster(own.ID, "the stream", there)
+	}
+	return nil
+}
+
+// errWrongCluster returns the error for a stream or store that is empty or does not belong to this node's cluster, id.
+// The last argument names the cluster that it belongs to, and is "" if it is empty.
+func errWrongCluster(id, part, of string) error {
+	is := "is empty"
+	if of != "" {
+		is = "belongs to cluster " + of
+	}
+	return fmt.Errorf("this node belongs to cluster %s, and %s %s: is the right volume mounted, and the right address given? If its data is permanently lost, begin anew with: tidemill start --begin-anew %s: %w",
+		id, part, is, id, tidemill.ErrConflict)
+}
+
+// streamIdentity returns the cluster name stored in the stream, or "" if there is none.
+func (n *Node) streamIdentity(ctx context.Context) (string, error) {
+	e, err := n.records.Get(ctx, clusterKey)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	i, err := parseIdentity(e.Value, "the stream")
+	return i.ID, err
+}
+
+func storeIdentity(ctx context.Context, b *blob.Bucket) (string, error) {
+	data, err := b.ReadAll(ctx, clusterBlob)
+	if gcerrors.Code(err) == gcerrors.NotFound {
+		return "", nil
+	}
+	if err != nil {
+		return "", fmt.Errorf("read the cluster's name in the store: %w: %w", tidemill.ErrUnavailable, err)
+	}
+	i, err := parseIdentity(data, "the object store")
+	return i.ID, err
+}
+
+// storedClusterNames holds the cluster names found in the data directory, the stream and the store. A name is "" if that part has
+// none.
+type storedClusterNames struct {
+	dir, stream, store string
+	jobs               bool // whether the stream has any job records
+}
+
+// agreedName returns the name of the cluster that the data directory, stream and store belong to, or an error if they
+// disagree. The argument anew is the value of --begin-anew. The callback fresh generates the name of a new cluster;
+// apart from that call, the method is a pure function.
+func (v storedClusterNames) agreedName(anew string, fresh func() string) (string, error) {
+	if anew != "" {
+		if v.stream != "" && v.stream != anew && v.jobs {
+			return "", errWrongCluster(anew, "the stream", v.stream)
+		}
+		return anew, nil
+	}
+	switch {
+	case v.dir == "" && v.stream == "" && v.store == "": // the cluster is new, or was created by a release without cluster names
+		return fresh(), nil
+	case v.dir == "" && v.stream == "":
+		return "", fmt.Errorf("the object store belongs to cluster %s, and the stream is empty. For a separate cluster, give it a store of its own, such as another prefix of the bucket (--store). For cluster %s, is the right volume mounted, and the right address given? If the stream's data is permanently lost, begin anew with: tidemill start --begin-anew %s: %w",
+			v.store, v.store, v.store, tidemill.ErrConflict)
+	case v.stream == "":
+		return "", errWrongCluster(v.dir, "the stream", "")
+	case v.dir != "" && v.dir != v.stream:
+		return "", errWrongCluster(v.dir, "the stream", v.stream)
+	case v.store != v.stream:
+		return "", errWrongCluster(v.stream, "the object store", v.store)
+	}
+	return v.stream, nil
+}
+
+// mayFoundCluster reports whether this node may create a cluster. A node with role stream may. If the stream is
+// external, so may any node with direct access to the store.
+func (c *Config) mayFoundCluster() bool {
+	return c.hasRole(RoleStream) || c.StreamURL != "" && c.holdsStore()
+}
+
+// holdsStore reports whether this node accesses the object store directly, and so must verify which cluster the store
+// belongs to.
+func (c *Config) holdsStore() bool { return c.hostsStore() || c.hasStoreURL() }
+
+// foundingTimeout is how long another node may take to write a new cluster's name to the stream and the store.
+const foundingTimeout = 10 * time.Second
+
+// errRaced means that another node has named a new cluster at the same time.
+var errRaced = fmt.Errorf("another node is creating the same cluster; start this one again: %w", tidemill.ErrConflict)
+
+// joinIdentity determines which cluster this node belongs to. It returns an error if the stream or the store is
+// unexpectedly empty, or belongs to another cluster.
+func (n *Node) joinIdentity(ctx context.Context) error {
+	for began := time.Now(); ; retry.Sleep(ctx, 100*time.Millisecond) {
+		raced, err := n.tryIdentity(ctx)
+		if err == nil || !raced || time.Since(began) > foundingTimeout || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+// tryIdentity is one attempt of joinIdentity. raced reports that the error may be temporary, because another node may
+// be writing a new cluster's name.
+func (n *Node) tryIdentity(ctx context.Context) (raced bool, err error) {
+	own, err := readIdentity(n.cfg.DataDir)
+	if err != nil {
+		return false, err
+	}
+	v := storedClusterNames{dir: own.ID}
+	if v.stream, err = n.streamIdentity(ctx); err != nil {
+		return false, err
+	}
+	if n.cfg.holdsStore() || n.cfg.mayFoundCluster() {
+		if v.store, err = storeIdentity(ctx, n.bucket); err != nil {
+			return false, err
+		}
+	}
+	if !n.cfg.mayFoundCluster() {
+		id, err := v.nameForJoiningNode(n.cfg.BeginAnew, n.cfg.holdsStore())
+		if err != nil || id == "" {
+			return false, err
+		}
+		if n.cfg.holdsStore() && v.store != id { // the store's cluster name can differ only with --begin-anew
+			if err := n.nameStore(ctx, id, false); err != nil {
+				return false, err
+			}
+		}
+		return false, n.saveIdentity(clusterIdentity{ID: id, Epoch: own.Epoch})
+	}
+	if v.jobs, err = n.hasJobs(ctx); err != nil { // a NATS cluster cannot list a bucket that another node has only just created
+		return n.cfg.StreamURL != "" && errors.Is(err, tidemill.ErrUnavailable), err
+	}
+	anew := n.cfg.BeginAnew
+	if own.Begins && anew == "" && v.store != "" && v.store != own.ID {
+		return true, n.withdrawClusterName()
+	}
+	if anew == "" && own.Telling {
+		anew = own.ID
+	}
+	begins := own.Begins && anew == own.ID
+	id, err := v.agreedName(anew, func() string { begins = true; return nonce(6) })
+	if err != nil {
+		return n.cfg.StreamURL != "" && own.ID == "" && v.stream == "", err
+	}
+	if v.store != id || v.stream != id {
+		if err := n.saveIdentity(clusterIdentity{ID: id, Epoch: own.Epoch, Telling: true, Begins: begins}); err != nil {
+			return false, err
+		}
+	}
+	if v.store != id {
+		// Several nodes may create the same cluster at once. The first to write to the store wins.
+		if err := n.nameStore(ctx, id, begins); errors.Is(err, errRaced) {
+			return true, n.withdrawClusterName()
+		} else if err != nil {
+			return false, err
+		}
+	}
+	if v.stream != id {
+		if err := n.nameStream(ctx, id); err != nil {
+			return false, err
+		}
+	}
+	n.fresh = begins && !v.jobs
+	return false, n.saveIdentity(clusterIdentity{ID: id, Epoch: own.Epoch})
+}
+
+// nameForJoiningNode returns the cluster name for a node that cannot create a cluster, or "" if the name is not known yet. The
+// argument held is true if the node accesses the store directly.
+func (v storedClusterNames) nameForJoiningNode(anew string, held bool) (string, error) {
+	switch {
+	case v.stream == "" && v.dir == "":
+		return "", nil // the cluster's first node runs a release without cluster names, or has only just started
+	case v.dir != "" && v.dir != v.stream && anew != v.stream:
+		return "", errWrongCluster(v.dir, "the stream", v.stream)
+	case held && v.store != v.stream && anew != v.stream:
+		return "", errWrongCluster(v.stream, "the object store", v.store)
+	}
+	return v.stream, nil
+}
+
+// nameStore writes the cluster's name to the store. With create, it returns errRaced instead of overwriting another
+// name.
+func (n *Node) nameStore(ctx context.Context, id string, create bool) error {
+	record, err := snapshot.Seal(clusterIdentity{ID: id})
+	if err != nil {
+		return err
+	}
+	err = n.bucket.WriteAll(ctx, clusterBlob, record, &blob.WriterOptions{ContentType: "application/json", IfNotExist: create})
+	if create && gcerrors.Code(err) == gcerrors.FailedPrecondition {
+		// An earlier attempt whose response was lost may have written the name.
+		if there, rerr := storeIdentity(ctx, n.bucket); rerr != nil || there == id {
+			return rerr
+		}
+		return errRaced
+	}
+	if err != nil {
+		return fmt.Errorf("write the cluster's name to the store: %w: %w", tidemill.ErrUnavailable, err)
+	}
+	return nil
+}
+
+func (n *Node) nameStream(ctx context.Context, id string) error {
+	record, err := snapshot.Seal(clusterIdentity{ID: id})
+	if err != nil {
+		return err
+	}
+	if e, gerr := n.records.Get(ctx, clusterKey); gerr == nil {
+		_, err = n.records.Update(ctx, clusterKey, record, e.Revision)
+	} else {
+		_, err = n.records.Create(ctx, clusterKey, record)
+	}
+	return err
+}
+
+// withdrawClusterName deletes this node's provisional cluster name after another node's name has won.
+func (n *Node) withdrawClusterName() error {
+	n.identity = clusterIdentity{}
+	if err := os.Remove(filepath.Join(n.cfg.DataDir, clusterKey)); err != nil {
+		return dirError(err)
+	}
+	return errRaced
+}
+
+func (n *Node) hasJobs(ctx context.Context) (bool, error) {
+	jobs, err := n.records.List(ctx, wire.JobPrefix)
+	return len(jobs) > 0, err
+}
+
+// saveIdentity stores the cluster's name in the data directory, and announces it by gossip.
+func (n *Node) saveIdentity(i clusterIdentity) error {
+	n.identity = i
+	if was, err := readIdentity(n.cfg.DataDir); err != nil || was != i {
+		if err := writeIdentity(n.cfg.DataDir, i); err != nil {
+			return err
+		}
+	}
+	// Do not announce a provisional cluster name. Another node's name may still win, and that node would then see this
+	// node as a member of another cluster.
+	if i.Begins {
+		return nil
+	}
+	return n.updateGossip(func(m *cluster.Member) { m.Cluster = i.ID })
+}
+
+// awaitOwnStream waits while the stream does not belong to this node's cluster, because continuing on an empty stream
+// would recover nothing. It returns early when ctx ends.
+func (n *Node) awaitOwnStream(ctx context.Context) {
+	for loggedAt := (time.Time{}); ctx.Err() == nil; retry.Sleep(ctx, time.Second) {
+		there, err := n.streamIdentity(ctx)
+		if errors.Is(err, ErrIncompleteRestore) {
+			continue
+		}
+		if err != nil || there == n.identity.ID {
+			return // a stream error will surface when the lease is acquired
+		}
+		v := storedClusterNames{dir: n.identity.ID, stream: there}
+		if n.cfg.holdsStore() {
+			if v.store, err = storeIdentity(ctx, n.bucket); err != nil {
+				n.log.Warn("cannot read which cluster the object store belongs to", "err", err)
+				continue
+			}
+		}
+		id, err := v.nameForJoiningNode("", n.cfg.holdsStore())
+		if err == nil {
+			if err := n.saveIdentity(clusterIdentity{ID: id, Epoch: n.identity.Epoch}); err != nil {
+				n.log.Warn("could not save the cluster's name", "err", err)
+			}
+			return
+		}
+		if time.Since(loggedAt) > time.Minute {
+			loggedAt = time.Now()
+			n.log.Error("the roles wait for the cluster's stream and store", "err", err)
+		}
+	}
+}
+
+// watchForLostVolume returns an error if this node has created a new cluster while members of another cluster look for
+// their stream at its address. That means that its volume was not mounted. It returns nil if the new cluster already
+// has jobs, or when ctx ends.
+func (n *Node) watchForLostVolume(ctx context.Context) error {
+	if !n.fresh || n.cluster == nil {
+		return nil
+	}
+	for {
+		changed := n.cluster.Watch()
+		var names []string
+		of := ""
+		for _, m := range n.cluster.Members() {
+			if m.Cluster != "" && m.Cluster != n.identity.ID {
+				names, of = append(names, m.ID), m.Cluster
+			}
+		}
+		if len(names) > 0 {
+			jobs, err := n.hasJobs(ctx)
+			if jobs || ctx.Err() != nil {
+				return nil
+			}
+			if err == nil {
+				return errLostStream(of, names)
+			}
+			retry.Sleep(ctx, recheckEvery) // the stream is busy, and this check needs its response, so retry
+			continue
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// saveEpoch stores a lease's epoch in the data directory, so that later leases start above it.
+func (n *Node) saveEpoch(epoch uint64) {
+	if epoch <= n.identity.Epoch || n.identity.ID == "" {
+		return
+	}
+	n.identity.Epoch = epoch
+	if err := writeIdentity(n.cfg.DataDir, n.identity); err != nil {
+		n.log.Warn("could not save the lease's epoch", "err", err)
+	}
+}

@@ -1,0 +1,85 @@
+package node
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/progress"
+	"github.com/tidemill/tidemill/internal/quality"
+	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/trainer/link"
+)
+
+// historyProxy implements quality.Service for gRPC callers and for the web page. Any judge can answer the calls about a
+// model, but only the leader has a job's learning curve. Calls that this node cannot answer are forwarded to the leader.
+// The web page bypasses the gRPC server, so the proxy applies failOnOutage itself.
+type historyProxy struct{ n *Node }
+
+var errLeaderChanged = fmt.Errorf("the leader has just changed: %w", tidemill.ErrNotReady)
+
+// onJudge runs a call on this node's judge through local. If the node has no judge, it runs remote on the leader.
+func onJudge[T any](ctx context.Context, n *Node, local func(context.Context, *judge.Judge) (T, error), remote func(context.Context, quality.Service) (T, error)) (T, error) {
+	return failOnOutage(ctx, n, func(ctx context.Context) (zero T, _ error) {
+		if j := n.local.judge.Load(); j != nil {
+			return local(ctx, j)
+		}
+		own, conn, err := n.leaderJobService(ctx)
+		switch {
+		case err != nil:
+			return zero, err
+		case own != nil || rpc.IsForwarded(ctx): // a leader lacks its judge only while its session begins or ends
+			return zero, errLeaderChanged
+		}
+		return remote(rpc.WithForwarded(ctx), quality.NewClient(conn, link.NewCommander(conn)))
+	})
+}
+
+func (s historyProxy) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*quality.GateRecords, error) {
+	return onJudge(ctx, s.n,
+		func(ctx context.Context, j *judge.Judge) (*quality.GateRecords, error) {
+			return j.History(ctx, model, versionsAfter, changesAfter)
+		},
+		func(ctx context.Context, h quality.Service) (*quality.GateRecords, error) {
+			return h.Judged(ctx, model, versionsAfter, changesAfter)
+		})
+}
+
+func (s historyProxy) Matters(ctx context.Context, model string) (*quality.ColumnImportance, error) {
+	return onJudge(ctx, s.n,
+		func(ctx context.Context, j *judge.Judge) (*quality.ColumnImportance, error) {
+			return j.Importance(ctx, model)
+		},
+		func(ctx context.Context, h quality.Service) (*quality.ColumnImportance, error) {
+			return h.Matters(ctx, model)
+		})
+}
+
+func (s historyProxy) Curves(ctx context.Context, model string) (*quality.Evaluation, error) {
+	return onJudge(ctx, s.n,
+		func(ctx context.Context, j *judge.Judge) (*quality.Evaluation, error) { return j.Curves(ctx, model) },
+		func(ctx context.Context, h quality.Service) (*quality.Evaluation, error) { return h.Curves(ctx, model) })
+}
+
+func (s historyProxy) Rivals(ctx context.Context, model string) ([]wire.Contender, error) {
+	return onJudge(ctx, s.n,
+		func(ctx context.Context, j *judge.Judge) ([]wire.Contender, error) { return j.Contenders(ctx, model) },
+		func(ctx context.Context, h quality.Service) ([]wire.Contender, error) { return h.Rivals(ctx, model) })
+}
+
+func (s historyProxy) Learned(ctx context.Context, job string) (progress.Curve, error) {
+	return failOnOutage(ctx, s.n, func(ctx context.Context) (progress.Curve, error) {
+		own, conn, err := s.n.leaderJobService(ctx)
+		switch {
+		case err != nil:
+			return progress.Curve{}, err
+		case own != nil:
+			return own.LearningCurve(ctx, job)
+		case rpc.IsForwarded(ctx):
+			return progress.Curve{}, errLeaderChanged
+		}
+		return quality.NewClient(conn, link.NewCommander(conn)).Learned(rpc.WithForwarded(ctx), job)
+	})
+}

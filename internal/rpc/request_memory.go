@@ -1,0 +1,327 @@
+package rpc
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/tidemill/tidemill"
+)
+
+// SmallBody is the size in bytes up to which a message or body is always accepted, however much memory other requests
+// use. After BodyGrace, a larger one must arrive at BodyRate bytes per second or more.
+const (
+	SmallBody = 64 << 10
+	BodyRate  = 64 << 10
+	BodyGrace = 10 * time.Second
+)
+
+// RequestMemory limits the memory that requests use, from their first byte until they are answered. It counts gRPC messages on
+// the connections of Listen, and any bytes reported through Add. gRPC reads a whole message before a handler sees it,
+// and does not expose its length, so the bytes are counted as they arrive on the connection.
+type RequestMemory struct {
+	limit int64
+	held  atomic.Int64
+
+	mu    sync.Mutex
+	conns map[*bodyConn]struct{}
+}
+
+// NewBodies returns a RequestMemory that lets requests use the given number of bytes in total.
+func NewBodies(most int64) *RequestMemory {
+	return &RequestMemory{limit: most, conns: map[*bodyConn]struct{}{}}
+}
+
+// BytesInUse returns the number of bytes in use.
+func (b *RequestMemory) BytesInUse() int64 { return b.held.Load() }
+
+// errOverLimit is the error for a message that exceeds the memory limit, and overLimitStatus is its gRPC status.
+var (
+	errOverLimit    = fmt.Errorf("other requests with large bodies are being answered, try again: %w", tidemill.ErrUnavailable)
+	overLimitStatus = status.Convert(ToStatus(errOverLimit))
+)
+
+// Add counts n more bytes, or releases bytes if n is negative. It returns tidemill.ErrUnavailable if the limit is
+// exceeded. The bytes are counted even then, and the caller must release them soon.
+func (b *RequestMemory) Add(n int64) error {
+	if b.held.Add(n) <= b.limit || n <= 0 {
+		return nil
+	}
+	b.abortSlow()
+	if b.held.Load() <= b.limit {
+		return nil
+	}
+	return errOverLimit
+}
+
+// abortSlow aborts the messages that arrive more slowly than BodyRate.
+func (b *RequestMemory) abortSlow() {
+	b.mu.Lock()
+	all := make([]*bodyConn, 0, len(b.conns))
+	for c := range b.conns {
+		all = append(all, c)
+	}
+	b.mu.Unlock()
+	now := time.Now()
+	for _, c := range all {
+		c.abortWaitingCalls(func(r *meteredCall) bool {
+			return now.After(r.began.Add(BodyGrace + time.Duration(c.held)*time.Second/BodyRate))
+		})
+	}
+}
+
+// Listen wraps lis so that the bytes received on its connections are counted.
+func (b *RequestMemory) Listen(lis net.Listener) net.Listener { return &bodyListener{lis, b} }
+
+type bodyListener struct {
+	net.Listener
+	b *RequestMemory
+}
+
+func (l *bodyListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	c := &bodyConn{Conn: conn, b: l.b}
+	l.b.mu.Lock()
+	l.b.conns[c] = struct{}{}
+	l.b.mu.Unlock()
+	return c, nil
+}
+
+// bodyConn is a connection that counts the received bytes which are not yet part of a complete message.
+type bodyConn struct {
+	net.Conn
+	b *RequestMemory
+
+	mu       sync.Mutex
+	readings []*meteredCall // calls that are waiting for a message
+	came     int64          // total bytes received while any call was waiting
+	held     int64          // received bytes not yet attributed to a complete message
+}
+
+// bodyAddr is a peer address that links a call to its connection.
+type bodyAddr struct {
+	net.Addr
+	conn *bodyConn
+}
+
+// Connection returns a value that identifies the connection.
+func (a bodyAddr) Connection() any { return a.conn }
+
+// RemoteAddr returns a bodyAddr, which gRPC passes to handlers as the peer's address.
+func (c *bodyConn) RemoteAddr() net.Addr { return bodyAddr{c.Conn.RemoteAddr(), c} }
+
+// Read implements net.Conn.
+func (c *bodyConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n <= 0 {
+		return n, err
+	}
+	c.mu.Lock()
+	waits, over := int64(len(c.readings)), false
+	if waits > 0 {
+		c.came += int64(n)
+		c.held += int64(n)
+		over = c.b.held.Add(int64(n)) > c.b.limit && c.held > SmallBody*(waits+1)
+	}
+	c.mu.Unlock()
+	if over {
+		c.b.abortSlow()
+		if c.b.held.Load() > c.b.limit {
+			c.abortWaitingCalls(func(*meteredCall) bool { return true }) // refuse only the calls on the connection that exceeds the limit
+		}
+	}
+	return n, err
+}
+
+// Close implements net.Conn.
+func (c *bodyConn) Close() error {
+	c.b.mu.Lock()
+	delete(c.b.conns, c)
+	c.b.mu.Unlock()
+	c.mu.Lock()
+	c.release(c.held)
+	c.mu.Unlock()
+	return c.Conn.Close()
+}
+
+// release subtracts n bytes from the counts. The caller holds mu.
+func (c *bodyConn) release(n int64) {
+	c.held -= n
+	c.b.held.Add(-n)
+}
+
+// abortWaitingCalls aborts each call that is waiting for a message and for which f returns true. The bytes of the aborted calls are
+// removed from the connection's count before the client sees the refusal, so that they do not cause its next call to be
+// refused too.
+func (c *bodyConn) abortWaitingCalls(f func(*meteredCall) bool) {
+	c.mu.Lock()
+	var cut []*meteredCall
+	c.readings = slices.DeleteFunc(c.readings, func(r *meteredCall) bool {
+		if !f(r) {
+			return false
+		}
+		r.cut.Store(true)
+		cut = append(cut, r)
+		return true
+	})
+	if len(cut) > 0 && len(c.readings) == 0 {
+		cut[0].left, c.held = c.held, 0
+	}
+	c.mu.Unlock()
+	for _, r := range cut {
+		_ = r.call.WriteStatus(overLimitStatus) // this fails only if the connection has already ended
+	}
+}
+
+// statusWriter is the part of gRPC's transport stream that ends a call. Handlers find that stream in their context.
+type statusWriter interface{ WriteStatus(*status.Status) error }
+
+// A meteredCall holds the state of one gRPC call whose incoming messages count against the memory limit.
+type meteredCall struct {
+	call statusWriter
+	conn *bodyConn
+	cut  atomic.Bool
+
+	// These fields describe the message that is being received.
+	began time.Time
+	from  int64 // the connection's count of received bytes when the wait for the message began
+	left  int64 // bytes of an aborted message that stay in memory until the handler notices the abort
+	in    meteredMessage
+}
+
+// newMeteredCall returns a new reading for the call in ctx, or nil if the call's connection does not come from Listen.
+func newMeteredCall(ctx context.Context) *meteredCall {
+	p, ok := peer.FromContext(ctx)
+	if !ok {
+		return nil
+	}
+	addr, ok := p.Addr.(bodyAddr)
+	if !ok {
+		return nil
+	}
+	call, ok := grpc.ServerTransportStreamFromContext(ctx).(statusWriter)
+	if !ok {
+		return nil
+	}
+	return &meteredCall{call: call, conn: addr.conn}
+}
+
+// meteredMessage is a wrapper around a message that is being received. It records the message's wire size, and reserves the
+// extra memory for decoding before the message is decoded.
+type meteredMessage struct {
+	message any
+	bytes   int64
+	all     *RequestMemory
+	grown   int64
+	refused error // set if the message was refused instead of decoded
+}
+
+// reserveBytes counts n more bytes, and reports whether they fit within the limit.
+func (s *meteredMessage) reserveBytes(n int64) bool {
+	if s.bytes+n > s.all.limit {
+		s.refused = tidemill.Invalid("when decoded the message takes about %d MiB, more than all requests may have", "send smaller batches, and tensors as bytes", (s.bytes+n)>>20)
+		return false
+	}
+	s.grown = n
+	s.refused = s.all.Add(n)
+	return s.refused == nil
+}
+
+// receive reads a message with f. It returns the number of bytes that the caller must release once the call is
+// answered.
+func (r *meteredCall) receive(m any, f func(any) error) (held int64, err error) {
+	c := r.conn
+	c.mu.Lock()
+	r.began, r.from, r.in = time.Now(), c.came, meteredMessage{message: m, all: c.b}
+	c.readings = append(c.readings, r)
+	c.mu.Unlock()
+	err = f(&r.in)
+	c.mu.Lock()
+	if at := slices.Index(c.readings, r); at >= 0 {
+		c.readings = slices.Delete(c.readings, at, at+1)
+	}
+	if len(c.readings) == 0 {
+		c.release(c.held) // this also releases the bytes of aborted calls
+	} else if r.left == 0 {
+		c.release(min(c.held, r.in.bytes, c.came-r.from))
+	}
+	c.b.held.Add(-r.left)
+	r.left = 0
+	c.mu.Unlock()
+	size, grown := r.in.bytes, r.in.grown
+	if err == nil {
+		err = ToStatus(r.in.refused)
+	}
+	r.in = meteredMessage{}
+	if r.cut.Load() {
+		err = overLimitStatus.Err()
+	}
+	if err != nil || size <= SmallBody {
+		c.b.held.Add(-grown)
+		return 0, err
+	}
+	if err := c.b.Add(size); err != nil {
+		c.b.held.Add(-size - grown)
+		return 0, ToStatus(err)
+	}
+	return size + grown, nil
+}
+
+// MeteredService returns a copy of a service description whose messages are counted on connections from RequestMemory.Listen.
+func MeteredService(d *grpc.ServiceDesc) *grpc.ServiceDesc {
+	out := *d
+	out.Methods = slices.Clone(d.Methods)
+	for i := range out.Methods {
+		handle := d.Methods[i].Handler
+		out.Methods[i].Handler = func(srv any, ctx context.Context, dec func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
+			r := newMeteredCall(ctx)
+			if r == nil {
+				return handle(srv, ctx, dec, interceptor)
+			}
+			var held int64
+			defer func() { r.conn.b.held.Add(-held) }()
+			return handle(srv, ctx, func(m any) (err error) {
+				held, err = r.receive(m, dec)
+				return err
+			}, interceptor)
+		}
+	}
+	out.Streams = slices.Clone(d.Streams)
+	for i := range out.Streams {
+		handle := d.Streams[i].Handler
+		out.Streams[i].Handler = func(srv any, stream grpc.ServerStream) error {
+			r := newMeteredCall(stream.Context())
+			if r == nil {
+				return handle(srv, stream)
+			}
+			s := &countedStream{ServerStream: stream, r: r}
+			defer func() { r.conn.b.held.Add(-s.held) }()
+			return handle(srv, s)
+		}
+	}
+	return &out
+}
+
+// countedStream counts a stream's most recent message, and releases it when the next one is requested.
+type countedStream struct {
+	grpc.ServerStream
+	r    *meteredCall
+	held int64
+}
+
+func (s *countedStream) RecvMsg(m any) (err error) {
+	s.r.conn.b.held.Add(-s.held)
+	s.held, err = s.r.receive(m, s.ServerStream.RecvMsg)
+	return err
+}

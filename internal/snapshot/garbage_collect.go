@@ -1,0 +1,378 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"gocloud.dev/blob"
+	"gocloud.dev/gcerrors"
+
+	"github.com/tidemill/tidemill"
+)
+
+// collectionRecord is a record in a job's chain of garbage collections. The last record lists all snapshots collected
+// so far.
+type collectionRecord struct {
+	Format int    `json:"format"`
+	Job    string `json:"job"`
+	CollectedSet
+	By string    `json:"by"`
+	At time.Time `json:"at"`
+}
+
+const collectionFormat = 1
+
+// Collector deletes the snapshot files of a job that are no longer needed. Any number of collectors may run at the same
+// time, in any processes. A collector that was paused or lost leadership does no harm.
+//
+// A collector cannot race with NewSavepoint, because both write before they read. The collector records the snapshots
+// that it will delete, and then lists the savepoints. NewSavepoint writes its record, and then checks whether the
+// snapshot was collected. So at least one of them sees the other and backs off.
+type Collector struct {
+	bucket *blob.Bucket
+	job    string
+	by     string
+	chain  *Chain
+	taken  *Chain
+	seen   map[int64]ChainRecord
+	// damaged maps the name of each damaged savepoint to the snapshot numbers that existed when the damage was found.
+	// The savepoint pins one of those snapshots, but no later one.
+	damaged map[string][]int64
+}
+
+// NewCollector returns a collector for a job's snapshots. by identifies the collector in the records that it writes.
+func NewCollector(b *blob.Bucket, job, by string) (*Collector, error) {
+	chain, err := ManifestChain(b, job)
+	if err != nil {
+		return nil, err
+	}
+	taken, err := collectionChain(b, job)
+	if err != nil {
+		return nil, err
+	}
+	return &Collector{bucket: b, job: job, by: by, chain: chain, taken: taken, seen: map[int64]ChainRecord{}, damaged: map[string][]int64{}}, nil
+}
+
+func collectionChain(b *blob.Bucket, job string) (*Chain, error) {
+	if err := CheckName("job", job); err != nil {
+		return nil, err
+	}
+	return NewChain(b, "jobs/"+job+"/collected/", ".json"), nil
+}
+
+// keptCollections is the number of collection records that are retained.
+const keptCollections = 16
+
+// CollectedSnapshots returns the set of a job's snapshots that have been garbage-collected.
+func CollectedSnapshots(ctx context.Context, b *blob.Bucket, job string) (CollectedSet, error) {
+	c, err := collectionChain(b, job)
+	if err != nil {
+		return CollectedSet{}, err
+	}
+	_, taken, err := lastCollection(ctx, c, job)
+	return taken, err
+}
+
+// lastCollection returns the number and contents of the last record in a chain of collections. It returns the number
+// even if the record cannot be decoded.
+func lastCollection(ctx context.Context, c *Chain, job string) (int64, CollectedSet, error) {
+	all, err := c.numbers(ctx)
+	if err != nil || len(all) == 0 {
+		return 0, CollectedSet{}, err
+	}
+	n := all[len(all)-1]
+	data, err := c.Read(ctx, n)
+	if errors.Is(err, tidemill.ErrNotFound) { // collectors never remove the last keptCollections records
+		err = CorruptError(c.Name(n), "the store lists it, but it does not exist")
+	}
+	if err != nil {
+		return 0, CollectedSet{}, err
+	}
+	rec, err := decodeCollection(data)
+	if err != nil {
+		return n, CollectedSet{}, fmt.Errorf("blob %s: %w", c.Name(n), err)
+	}
+	if rec.Job != job {
+		return n, CollectedSet{}, CorruptError(c.Name(n), "it belongs to job %q", TruncateText(rec.Job))
+	}
+	return n, rec.CollectedSet, nil
+}
+
+func decodeCollection(data []byte) (*collectionRecord, error) {
+	rec := new(collectionRecord)
+	if err := Unseal(data, rec); err != nil {
+		return nil, err
+	}
+	if rec.Format != collectionFormat {
+		return nil, tidemill.Invalid("garbage collection record has format %d, but this program reads format %d", "use the program that wrote it, or a newer one", rec.Format, collectionFormat)
+	}
+	for i, n := range rec.Snapshots {
+		if n < rec.Below || i > 0 && n <= rec.Snapshots[i-1] {
+			return nil, fmt.Errorf("record is %w: the collected snapshot numbers are not in ascending order", tidemill.ErrCorrupt)
+		}
+	}
+	return rec, nil
+}
+
+// CheckKept returns an error that wraps tidemill.ErrNotFound if snapshot n of a job has been collected. If the
+// collection record is damaged, it returns nil. The presence of the snapshot's blobs then gives the same answer, except
+// for blobs that are being deleted right now, and reading those fails.
+func CheckKept(ctx context.Context, b *blob.Bucket, job string, n int64) error {
+	taken, err := CollectedSnapshots(ctx, b, job)
+	if errors.Is(err, tidemill.ErrCorrupt) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if taken.Has(n) {
+		return fmt.Errorf("snapshot %d of job %s is no longer kept; use a savepoint or a recent snapshot (train.snapshot.keep sets how many are kept): %w", n, job, tidemill.ErrNotFound)
+	}
+	return nil
+}
+
+// CollectionStats counts the items that one run of a Collector removed.
+type CollectionStats struct {
+	Snapshots int // number of snapshots that can no longer be restored
+	Records   int // number of manifests and fences removed from the chain
+	Blobs     int
+	// Trouble describes damaged records that force the collector to keep more than necessary. It is empty if there are
+	// none.
+	Trouble string
+}
+
+// Run deletes the snapshots that are no longer needed. The argument keep is the number of newest snapshots to retain.
+// Run also retains those pinned by savepoints, and those that the callback needed returns. The callback may be nil; it
+// is called a second time after the collection has been recorded. The argument at is the timestamp of that record.
+// After an error some garbage remains, and a later run removes it.
+//
+// If the newest manifest cannot be read, its blobs are unknown, so Run deletes nothing and returns tidemill.ErrCorrupt.
+func (c *Collector) Run(ctx context.Context, keep int, needed func(context.Context) (map[int64]bool, error), at time.Time) (CollectionStats, error) {
+	for {
+		out, err := c.run(ctx, keep, needed, at)
+		if !errors.Is(err, tidemill.ErrExists) {
+			return out, err
+		}
+		// Another collector appended a record in the meantime, so start over.
+	}
+}
+
+func (c *Collector) run(ctx context.Context, keep int, needed func(context.Context) (map[int64]bool, error), at time.Time) (CollectionStats, error) {
+	var done CollectionStats
+	records, err := c.summarizeRecords(ctx)
+	if err != nil || len(records) == 0 {
+		return done, err
+	}
+	for _, r := range slices.Backward(records) {
+		if r.Damaged {
+			return done, fmt.Errorf("cannot delete old snapshots of job %s: %w", c.job, CorruptError(c.chain.Name(r.Number), "it is the manifest of the newest snapshot"))
+		}
+		if !r.Fence {
+			break
+		}
+	}
+	seq, was, unknown := lastCollection(ctx, c.taken, c.job)
+	if unknown != nil && (seq == 0 || !errors.Is(unknown, tidemill.ErrCorrupt)) {
+		return done, unknown
+	}
+	var names []string
+	if err := List(ctx, c.bucket, c.chain.prefix, func(key string) error { names = append(names, key); return nil }); err != nil {
+		return done, err
+	}
+	if unknown != nil {
+		was = inferCollection(records, names)
+	}
+	held, err := c.pinnedSnapshots(ctx, needed)
+	if err != nil {
+		return done, err
+	}
+	done.Trouble = c.damageWarning(unknown)
+	taken, gone := PlanCollection(records, was, names, c.chain.prefix, RetentionNeeds{Keep: keep, Held: held})
+	first := records[0].Number
+	if len(gone) == 0 && first >= taken.Below && unknown == nil {
+		return done, nil
+	}
+	for _, n := range taken.Snapshots {
+		if !was.Has(n) {
+			done.Snapshots++
+		}
+	}
+	if done.Snapshots > 0 || taken.Below > was.Below || unknown != nil {
+		record, err := Seal(&collectionRecord{Format: collectionFormat, Job: c.job, CollectedSet: taken, By: c.by, At: at.Round(0).UTC()})
+		if err != nil {
+			return done, err
+		}
+		if err := c.taken.Append(ctx, seq+1, record); err != nil {
+			return CollectionStats{}, err
+		}
+		seq++
+	}
+	// List the savepoints again now that the collection is recorded (see Collector). The chain must be read after the
+	// savepoints.
+	if held, err = c.pinnedSnapshots(ctx, needed); err != nil {
+		return CollectionStats{}, err
+	}
+	now, err := c.summarizeRecords(ctx)
+	if err != nil {
+		return CollectionStats{}, err
+	}
+	for _, r := range now {
+		if r.Damaged && r.Number > records[len(records)-1].Number {
+			return CollectionStats{}, fmt.Errorf("cannot delete old snapshots of job %s: %w", c.job, CorruptError(c.chain.Name(r.Number), "it is the manifest of the newest snapshot"))
+		}
+	}
+	gone = ConfirmDeletable(gone, now, records[len(records)-1].Number, held)
+	below := taken.Below
+	for n := range held {
+		if n >= first {
+			below = min(below, n)
+		}
+	}
+	for _, name := range gone {
+		if err := c.remove(ctx, name); err != nil {
+			return done, err
+		}
+		done.Blobs++
+	}
+	// Delete the oldest records first, so that an interruption leaves no gap in the chain.
+	for _, r := range records {
+		if r.Number >= below {
+			break
+		}
+		if err := c.remove(ctx, c.chain.Name(r.Number)); err != nil {
+			return done, err
+		}
+		delete(c.seen, r.Number)
+		done.Records++
+	}
+	for _, name := range names {
+		if n, ok := orderFolder(name, c.chain.prefix); ok && n < below {
+			if err := c.remove(ctx, name); err != nil {
+				return done, err
+			}
+			done.Blobs++
+		}
+	}
+	// Only the last collection record matters. A few more are retained so that a delayed collector finds its record
+	// number in use. A collector that is delayed even longer adds a record before them, which readers ignore.
+	old, err := c.taken.numbers(ctx)
+	if err != nil {
+		return done, err
+	}
+	for _, n := range old {
+		if n > seq-keptCollections {
+			break
+		}
+		if err := c.remove(ctx, c.taken.Name(n)); err != nil {
+			return done, err
+		}
+	}
+	return done, nil
+}
+
+// pinnedSnapshots returns the numbers of the snapshots that savepoints pin or that the caller needs.
+func (c *Collector) pinnedSnapshots(ctx context.Context, needed func(context.Context) (map[int64]bool, error)) (map[int64]bool, error) {
+	held, unread, err := PinnedSnapshots(ctx, c.bucket, c.job)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.trackDamaged(ctx, unread); err != nil {
+		return nil, err
+	}
+	for _, numbers := range c.damaged {
+		for _, n := range numbers {
+			held[n] = true
+		}
+	}
+	if needed == nil {
+		return held, nil
+	}
+	more, err := needed(ctx)
+	for n := range more {
+		held[n] = true
+	}
+	return held, err
+}
+
+// trackDamaged updates c.damaged from the names of the damaged savepoints. A newly found one may pin any snapshot that
+// exists now, after the savepoints were listed.
+func (c *Collector) trackDamaged(ctx context.Context, unread []string) error {
+	maps.DeleteFunc(c.damaged, func(name string, _ []int64) bool { return !slices.Contains(unread, name) })
+	for _, name := range unread {
+		if c.damaged[name] != nil {
+			continue
+		}
+		numbers, err := c.chain.List(ctx, 0)
+		if err != nil {
+			return err
+		}
+		c.damaged[name] = numbers
+	}
+	return nil
+}
+
+// damageWarning returns a message about the damaged records that hinder collection, or "". Its argument is the error from
+// reading the last collection record.
+func (c *Collector) damageWarning(unknown error) string {
+	var out []string
+	if unknown != nil {
+		out = append(out, "the garbage collection record is damaged, so the deleted snapshots were inferred from missing files: "+unknown.Error())
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.damaged)) {
+		all := c.damaged[name]
+		out = append(out, fmt.Sprintf("savepoint %s is damaged: all snapshots up to %d are retained until it is deleted", name, all[len(all)-1]))
+	}
+	return strings.Join(out, "; ")
+}
+
+// summarizeRecords returns a summary of each record in the chain. Records never change, so they are cached.
+func (c *Collector) summarizeRecords(ctx context.Context) ([]ChainRecord, error) {
+	numbers, err := c.chain.List(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	out := make([]ChainRecord, 0, len(numbers))
+	for _, n := range numbers {
+		r, ok := c.seen[n]
+		if !ok {
+			m, err := ReadManifest(ctx, c.chain, n)
+			if errors.Is(err, tidemill.ErrNotFound) && len(out) == 0 {
+				continue // another collector is removing the oldest records
+			}
+			switch {
+			case errors.Is(err, tidemill.ErrCorrupt):
+				r = ChainRecord{Number: n, Damaged: true} // a damaged record is not cached, because it may still be repaired
+			case err != nil:
+				return nil, err
+			default:
+				r = ChainRecord{Number: n, Fence: m.Fence != nil, Blobs: m.BlobNames()}
+				c.seen[n] = r
+			}
+		}
+		out = append(out, r)
+	}
+	return out, nil
+}
+
+func (c *Collector) remove(ctx context.Context, name string) error {
+	if err := c.bucket.Delete(ctx, name); err != nil && gcerrors.Code(err) != gcerrors.NotFound {
+		return StoreError("delete", name, err)
+	}
+	return nil
+}
+
+// BlobNames returns the names of the blobs that a restore reads.
+func (m *Manifest) BlobNames() []string {
+	var out []string
+	for _, p := range m.Parts {
+		for _, b := range p.Blobs {
+			out = append(out, b.Name)
+		}
+	}
+	return out
+}

@@ -1,0 +1,55 @@
+package source
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidemill/tidemill"
+)
+
+// behindWait is the timeout for fetching the topics' end offsets in TrainingBacklog.
+const behindWait = 2 * time.Second
+
+// TrainingBacklog returns the number of rows after cut in each of a job's partitions, which is the job's training backlog. It
+// calls info to get each topic's end offsets, and returns nil if that fails.
+func TrainingBacklog(ctx context.Context, a *tidemill.Assignment, cut tidemill.Cut, info func(ctx context.Context, topic string) (Info, error)) []int64 {
+	ctx, cancel := context.WithTimeout(ctx, behindWait)
+	defer cancel()
+	ends := map[string]tidemill.Cut{}
+	out := make([]int64, len(cut))
+	for p, next := range cut {
+		o := a.Origin(p)
+		if _, asked := ends[o.Topic]; !asked {
+			i, err := info(ctx, o.Topic)
+			if err != nil {
+				return nil
+			}
+			ends[o.Topic] = i.Next
+		}
+		if o.Partition >= len(ends[o.Topic]) {
+			continue
+		}
+		end := ends[o.Topic][o.Partition]
+		if o.End > 0 {
+			end = min(end, o.End)
+		}
+		out[p] = max(0, end-next)
+	}
+	return out
+}
+
+// InfoOf returns the Info of one of the topics that a job reads.
+func InfoOf(ctx context.Context, s Stream, a *tidemill.Assignment, name string) (Info, error) {
+	var topic Topic
+	var err error
+	if name == a.Spec.Stream.Topic {
+		topic, err = OpenSpec(ctx, s, &a.Spec.Stream)
+	} else {
+		topic, err = s.Open(ctx, name)
+	}
+	if err != nil {
+		return Info{}, err
+	}
+	defer topic.Close()
+	return topic.Info(ctx)
+}

@@ -1,0 +1,98 @@
+package file
+
+import "github.com/apache/arrow-go/v18/arrow"
+
+// This file has fast paths for the most common machine formats of values. They give the same results as the general
+// parsers.
+
+// quickInt parses an integer of up to 18 digits without leading zeros.
+func quickInt(b []byte) (v int64, ok bool) {
+	minus := len(b) > 0 && b[0] == '-'
+	if minus {
+		b = b[1:]
+	}
+	if len(b) == 0 || len(b) > 18 || b[0] == '0' && len(b) > 1 {
+		return 0, false
+	}
+	for _, c := range b {
+		if c < '0' || c > '9' {
+			return 0, false
+		}
+		v = 10*v + int64(c-'0')
+	}
+	if minus {
+		v = -v
+	}
+	return v, true
+}
+
+var tens = [...]float64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15}
+
+// quickFloat parses a number of up to 15 digits with an optional decimal point. Both the digits and the power of ten
+// are exact in a float64, so their quotient is correctly rounded.
+func quickFloat(b []byte) (v float64, ok bool) {
+	minus := len(b) > 0 && b[0] == '-'
+	if minus {
+		b = b[1:]
+	}
+	point, digits := len(b), int64(0)
+	for i, c := range b {
+		switch {
+		case c >= '0' && c <= '9':
+			digits = 10*digits + int64(c-'0')
+		case c == '.' && point == len(b):
+			point = i
+		default:
+			return 0, false
+		}
+	}
+	if len(b) == 0 || len(b) > 16 || len(b) == 16 && point == len(b) || len(b) == 1 && point == 0 {
+		return 0, false
+	}
+	v = float64(digits)
+	if point < len(b) {
+		v /= tens[len(b)-point-1]
+	}
+	if minus {
+		v = -v
+	}
+	return v, true
+}
+
+// quickTimestamp parses 2006-01-02T15:04:05Z as Unix seconds. It also accepts a space for the T, and a missing Z.
+func quickTimestamp(b []byte) (seconds int64, ok bool) {
+	if n := len(b); n != 20 && n != 19 || n == 20 && b[19] != 'Z' || b[4] != '-' || b[7] != '-' || b[10] != 'T' && b[10] != ' ' || b[13] != ':' || b[16] != ':' {
+		return 0, false
+	}
+	bad := byte(0)
+	two := func(i int) int {
+		x, y := b[i]-'0', b[i+1]-'0'
+		if x > 9 || y > 9 {
+			bad = 1
+		}
+		return 10*int(x) + int(y)
+	}
+	y, m, d := 100*two(0)+two(2), two(5), two(8)
+	h, min, s := two(11), two(14), two(17)
+	if bad != 0 || m < 1 || m > 12 || d < 1 || d > 28 && d > daysInMonth(y, m) || h > 23 || min > 59 || s > 59 {
+		return 0, false
+	}
+	if m < 3 { // count years from March, so that the leap day comes last
+		y, m = y-1, m+12
+	}
+	day := 365*y + floorDiv(y, 4) - floorDiv(y, 100) + floorDiv(y, 400) + (153*(m-3)+2)/5 + d - 719_469
+	return int64(day)*86_400 + int64(3600*h+60*min+s), true
+}
+
+// floorDiv returns a/b rounded down. The only negative input is -1, which occurs for January and February of the year 0.
+func floorDiv(a, b int) int {
+	if a < 0 {
+		return -1
+	}
+	return a / b
+}
+
+// perSecond returns the number of units in a second. It returns 0 for nanoseconds, which cannot represent all years.
+func perSecond(u arrow.TimeUnit) int64 {
+	return map[arrow.TimeUnit]int64{arrow.Second: 1, arrow.Millisecond: 1000, arrow.Microsecond: 1_000_000}[u]
+}

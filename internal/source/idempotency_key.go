@@ -1,0 +1,127 @@
+package source
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+)
+
+// MaxKeyLength is the maximum length of an append key, in bytes.
+const MaxKeyLength = 1024
+
+// RequestPrefix marks key prefixes that belong to a single request. The number of such prefixes is unbounded, so a
+// driver may forget one after many later appends to the partition. A driver need only remember the last key of such a
+// prefix, and may refuse an earlier key.
+const RequestPrefix = "tidemill-request:"
+
+// ParseKey splits an append key at its last '/' into a prefix and a sequence number. The number must be decimal,
+// without sign or leading zeros.
+func ParseKey(key string) (prefix string, n int64, err error) {
+	if err := checkKeyLength(key); err != nil {
+		return "", 0, err
+	}
+	i := strings.LastIndexByte(key, '/')
+	if i < 0 {
+		return "", 0, tidemill.Invalid("append key %q has no '/'", keyRemedy, key)
+	}
+	if n, err = keyNumber(key, key[i+1:]); err != nil {
+		return "", 0, err
+	}
+	return key[:i], n, nil
+}
+
+// FormatKey returns the append key PREFIX/NUMBER. It is the inverse of ParseKey.
+func FormatKey(prefix string, n int64) string {
+	return prefix + "/" + strconv.FormatInt(n, 10)
+}
+
+// Key is a parsed idempotency key for Topic.Append. Its text form is PREFIX/NUMBER or PREFIX/AFTER..NUMBER.
+type Key struct {
+	Prefix string
+	Number int64 // sequence number within the prefix; -1 if the append has no key
+	// After makes the append conditional: the last key of the prefix must have this number. A prefix without keys
+	// counts as 0. If After is -1, the append is unconditional. After is not stored.
+	After int64
+}
+
+// AppendKey parses an append key. The empty string stands for no key.
+func AppendKey(key string) (Key, error) {
+	if key == "" {
+		return Key{Number: -1, After: -1}, nil
+	}
+	if err := checkKeyLength(key); err != nil {
+		return Key{}, err
+	}
+	k := Key{After: -1}
+	stored := key
+	if at := strings.LastIndexByte(key, '/') + 1; at > 0 {
+		if after, number, ok := strings.Cut(key[at:], ".."); ok {
+			var err error
+			if k.After, err = keyNumber(key, after); err != nil {
+				return Key{}, err
+			}
+			stored = key[:at] + number
+		}
+	}
+	var err error
+	k.Prefix, k.Number, err = ParseKey(stored)
+	if err == nil && k.After >= k.Number {
+		err = tidemill.Invalid("append key %q: NUMBER must be greater than AFTER", keyRemedy, key)
+	}
+	return k, err
+}
+
+// Stored returns the form in which k is stored and compared: PREFIX/NUMBER, or "" if there is no key.
+func (k Key) Stored() string {
+	if k.Number < 0 {
+		return ""
+	}
+	return FormatKey(k.Prefix, k.Number)
+}
+
+// String formats k in the syntax that AppendKey parses.
+func (k Key) String() string {
+	if k.After < 0 {
+		return k.Stored()
+	}
+	return fmt.Sprintf("%s/%d..%d", k.Prefix, k.After, k.Number)
+}
+
+// CheckFollows returns ErrConflict if k is conditional and does not follow the last key appended under its prefix, that is,
+// if k.After is not that key's number. The argument last is that number, or -1 if the prefix has no key. It must be
+// below k.Number.
+func (k Key) CheckFollows(topic string, p int, last int64) error {
+	if k.Number < 0 || k.After < 0 || max(0, last) == k.After {
+		return nil
+	}
+	return fmt.Errorf("topic %q partition %d: key %q does not follow the last key, %q: another producer is appending the same input with different batch boundaries (read the last key again): %w",
+		topic, p, k, FormatKey(k.Prefix, max(0, last)), tidemill.ErrConflict)
+}
+
+// OutOfOrder returns Append's error for a new key whose number is below that of the prefix's last key. The error is
+// ErrConflict for a conditional key (AFTER..NUMBER), and ErrInvalid otherwise.
+func (k Key) OutOfOrder(topic string, p int, last int64) error {
+	if k.After >= 0 {
+		return k.CheckFollows(topic, p, last)
+	}
+	return tidemill.Invalid("topic %q partition %d: key %q comes after %q", "append the keys of one prefix in order", topic, p, k.Stored(), FormatKey(k.Prefix, last))
+}
+
+const keyRemedy = "write it as PREFIX/NUMBER, or PREFIX/AFTER..NUMBER"
+
+func checkKeyLength(key string) error {
+	if len(key) > MaxKeyLength {
+		return tidemill.Invalid("an append key has %d bytes, more than %d", keyRemedy, len(key), MaxKeyLength)
+	}
+	return nil
+}
+
+func keyNumber(key, digits string) (int64, error) {
+	n, err := strconv.ParseInt(digits, 10, 64)
+	if err != nil || n < 0 || strconv.FormatInt(n, 10) != digits {
+		return 0, tidemill.Invalid("append key %q does not end in a decimal number", keyRemedy, key)
+	}
+	return n, nil
+}

@@ -1,0 +1,85 @@
+package kafka
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+)
+
+// This file has the rules for Debezium's change records. A change record is an envelope in which "op" names the
+// operation on a table row, and "before" and "after" hold that row. Debezium can also flatten the envelope, and then
+// adds "__op" and "__deleted" to the row.
+
+// skippedError is returned for a record that is deliberately not turned into a row. Its text is the cause,
+// such as tidemill.Deleted.
+type skippedError string
+
+func (e skippedError) Error() string { return string(e) }
+
+// changePolicy holds KafkaSpec.Updates and KafkaSpec.Deletes.
+type changePolicy struct {
+	updates, deletes string
+	seen             func(op string) // is called with the operation of each record, or ""; may be nil
+}
+
+// checkOperation returns a skippedError if the policy skips records with this operation. readsRow is true if the job reads a
+// column from "after".
+func (p changePolicy) checkOperation(op []byte, readsRow bool) error {
+	if p.seen != nil {
+		p.seen(string(op))
+	}
+	applies := p.deletes != "" || readsRow
+	switch string(op) {
+	case "u":
+		if p.updates == tidemill.ChangeSkip {
+			return skippedError(tidemill.Updated)
+		}
+	case "d":
+		if applies && p.deletes != tidemill.ChangeKeep {
+			return skippedError(tidemill.Deleted)
+		}
+	case "t", "m": // truncate and message events contain no row
+		if applies {
+			return skippedError(tidemill.Deleted)
+		}
+	}
+	return nil
+}
+
+// flatOp returns the operation of a flattened change record.
+func flatOp(op []byte, deleted bool) []byte {
+	if deleted {
+		return []byte("d")
+	}
+	return op
+}
+
+// envelopeFields are the members of Debezium's envelope.
+var envelopeFields = []string{"before", "after", "op", "source", "transaction", "ts_ms", "ts_us", "ts_ns"}
+
+// inEnvelope reports whether a column is part of the envelope and not of the changed row.
+func inEnvelope(column string) bool {
+	head, _, _ := strings.Cut(column, ".")
+	return head != "after" && slices.Contains(envelopeFields, head)
+}
+
+// isChange reports whether s is Debezium's envelope.
+func (s *dataType) isChange() bool {
+	op, after := s.fieldType("op"), s.fieldType("after")
+	return op != nil && (op.kind == kindText || op.kind == kindEnum) && after != nil && after.kind == kindRecord &&
+		(s.fieldType("before") != nil || s.fieldType("source") != nil)
+}
+
+// fieldForColumn returns the record field from which a column is read, and the field's position at each level of nesting. In a
+// Debezium change record, a name that is not a value of the envelope is looked up in the changed row ("after"), and
+// inRow is then true.
+func (s *dataType) fieldForColumn(column string, reader *dataType) (path []int, found *dataType, inRow bool) {
+	path, found = s.findNestedField(column, reader)
+	if (found == nil || found.kind == kindRecord) && s.isChange() {
+		if path, found := s.findNestedField("after."+column, reader); found != nil {
+			return path, found, true
+		}
+	}
+	return path, found, false
+}

@@ -1,0 +1,199 @@
+package nats
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source"
+)
+
+// lastKey describes the last append under a key prefix.
+type lastKey struct {
+	number int64 // number of the key; -1 if the prefix has no key
+	rows   tidemill.Range
+	seq    uint64 // sequence of the append's message; 0 if the message was purged
+}
+
+// purgedKey is the bucket entry that preserves a prefix's last key after its message is purged.
+type purgedKey struct {
+	Prefix string         `json:"prefix"`
+	Number int64          `json:"number"`
+	Rows   tidemill.Range `json:"rows"`
+}
+
+// maxKeys limits the number of prefixes whose last key is cached between appends. A cache miss only costs a request.
+const maxKeys = 1024
+
+// cacheLastKey caches the last key of a prefix. The caller holds the partition's append lock, p.turn.
+func (p *partition) cacheLastKey(prefix string, k lastKey) {
+	if p.keys == nil || len(p.keys) >= maxKeys {
+		p.keys = make(map[string]lastKey)
+	}
+	p.keys[prefix] = k
+}
+
+// lastKey returns the last append key with a prefix, as of the cached end of the log. The caller holds the partition's
+// append lock, p.turn.
+func (p *partition) lastKey(ctx context.Context, prefix string) (lastKey, error) {
+	if k, ok := p.keys[prefix]; ok {
+		return k, nil
+	}
+	k, err := p.readLastKey(ctx, prefix)
+	if err != nil {
+		return k, err
+	}
+	p.cacheLastKey(prefix, k)
+	return k, nil
+}
+
+// readLastKey reads a prefix's last key from the log, or from the bucket if all its messages were purged.
+func (p *partition) readLastKey(ctx context.Context, prefix string) (lastKey, error) {
+	if isRequest(prefix) {
+		return p.readRequestKey(ctx, prefix)
+	}
+	token := prefixToken(prefix)
+	m, err := p.lastMessage(ctx, token)
+	if errors.Is(err, errNone) {
+		subj := subject(p.t.name, p.t.identity, p.p, token)
+		switch st, err := p.state(ctx, jetstream.WithSubjectFilter(subj)); {
+		case err != nil:
+			return lastKey{}, err
+		case st.Subjects[subj] == 0:
+			return p.orPurged(ctx, prefix, token, lastKey{number: -1})
+		}
+		// The subject has a message that the first read did not find. It is either new or damaged, so read again.
+		// Treating a damaged message as absent would append its rows twice.
+		if m, err = p.lastMessage(ctx, token); errors.Is(err, errNone) {
+			return lastKey{}, fmt.Errorf("%v: the last message with a key under %q is damaged on the server's disk: %w", p, prefix, tidemill.ErrCorrupt)
+		}
+	}
+	if err != nil {
+		return lastKey{}, err
+	}
+	got, number, err := source.ParseKey(m.Key)
+	if err != nil || got != prefix {
+		return lastKey{}, fmt.Errorf("%v sequence %d has key %q where one under %q was expected: %w", p, m.seq, m.Key, prefix, tidemill.ErrCorrupt)
+	}
+	return p.orPurged(ctx, prefix, token, lastKey{number: number, rows: tidemill.Range{First: m.First, Next: m.Next()}, seq: m.seq})
+}
+
+// orPurged returns the last append key with a prefix. That is the argument held, which was found in the log, unless the
+// key-value bucket has a later key whose message was purged or deleted manually.
+//
+// The bucket's key is ignored if the log cannot have lost that message. A producer of an earlier release may have
+// written the key to a stream that was restored from a backup. Trusting it would skip its rows as duplicates.
+func (p *partition) orPurged(ctx context.Context, prefix, token string, held lastKey) (lastKey, error) {
+	gone, err := p.readPurgedKey(ctx, prefix, token)
+	if err != nil || gone.number <= held.number {
+		return held, err
+	}
+	st, err := p.state(ctx)
+	if err != nil {
+		return lastKey{}, err
+	}
+	switch {
+	case st.LastSeq == 0: // the log never had a message
+		return held, nil
+	case st.Msgs == 0 || st.Msgs <= st.LastSeq-st.FirstSeq: // the log was emptied, or a message was deleted from it
+		return gone, nil
+	}
+	b, err := p.bounds(ctx)
+	if err != nil || gone.rows.Next > b.firstOffset {
+		return held, err
+	}
+	return gone, nil
+}
+
+func (p *partition) readPurgedKey(ctx context.Context, prefix, token string) (lastKey, error) {
+	value, _, err := p.t.s.bucketValue(ctx, lastKeyKey(p.t.name, p.t.identity, p.p, token))
+	if errors.Is(err, jetstream.ErrKeyNotFound) {
+		return lastKey{number: -1}, nil
+	}
+	if err != nil {
+		return lastKey{}, wrap(err, "read the last key under %q of %v", prefix, p)
+	}
+	var k purgedKey
+	if err := json.Unmarshal(value, &k); err != nil || k.Prefix != prefix {
+		return lastKey{}, fmt.Errorf("the stored last key of prefix %q in %v cannot be read: %w", prefix, p, tidemill.ErrCorrupt)
+	}
+	return lastKey{number: k.Number, rows: k.Rows}, nil
+}
+
+// keepKey saves the key of m in the bucket before m is purged.
+func (p *partition) keepKey(ctx context.Context, m message) error {
+	prefix, number, err := source.ParseKey(m.Key)
+	if err != nil {
+		return fmt.Errorf("%v sequence %d: %w: %w", p, m.seq, tidemill.ErrCorrupt, err)
+	}
+	kv, err := p.t.s.ensureBucket(ctx)
+	if err != nil {
+		return err
+	}
+	b, err := json.Marshal(purgedKey{prefix, number, tidemill.Range{First: m.First, Next: m.Next()}})
+	if err != nil {
+		return fmt.Errorf("encode key %q: %w", m.Key, err)
+	}
+	err = p.t.s.retryBriefly(ctx, func(ctx context.Context) error {
+		_, err := kv.Put(ctx, lastKeyKey(p.t.name, p.t.identity, p.p, prefixToken(prefix)), b)
+		return err
+	})
+	return wrap(err, "save key %q of %v", m.Key, p)
+}
+
+// offsetsForKey returns the offsets of the earlier append with this key. The key's number must not exceed that of last, the
+// prefix's last key.
+func (p *partition) offsetsForKey(ctx context.Context, last lastKey, key source.Key) (tidemill.Range, error) {
+	if key.Number == last.number {
+		return last.rows, nil
+	}
+	if isRequest(key.Prefix) { // the keys of different requests share a subject, so the binary search below does not apply
+		return tidemill.Range{}, key.OutOfOrder(p.t.name, p.p, last.number)
+	}
+	// Key numbers increase with sequences, so binary-search the prefix's messages for the first number at or above the
+	// wanted one.
+	token := prefixToken(key.Prefix)
+	var first message
+	for lo, hi := uint64(1), last.seq; lo <= hi; {
+		mid := lo + (hi-lo)/2
+		m, err := p.messageWithToken(ctx, mid, token)
+		if errors.Is(err, errNone) {
+			hi = mid - 1
+			continue
+		}
+		if err != nil {
+			return tidemill.Range{}, err
+		}
+		_, n, err := source.ParseKey(m.Key)
+		if err != nil {
+			return tidemill.Range{}, err
+		}
+		switch {
+		case n == key.Number:
+			return tidemill.Range{First: m.First, Next: m.Next()}, nil
+		case n > key.Number:
+			first, hi = m, mid-1
+		default:
+			lo = m.seq + 1
+		}
+	}
+	b, err := p.bounds(ctx)
+	if err != nil {
+		return tidemill.Range{}, err
+	}
+	if b.firstOffset > 0 && (first.seq == 0 || p.isFirst(ctx, first, token)) {
+		return tidemill.Range{}, fmt.Errorf("%v: key %q was appended before %q, and the older rows have been dropped: %w",
+			p, key.Stored(), source.FormatKey(key.Prefix, last.number), tidemill.ErrExists)
+	}
+	return tidemill.Range{}, key.OutOfOrder(p.t.name, p.p, last.number)
+}
+
+// isFirst reports whether m is the oldest stored message with this subject token.
+func (p *partition) isFirst(ctx context.Context, m message, token string) bool {
+	f, err := p.messageWithToken(ctx, 1, token)
+	return err == nil && f.seq == m.seq
+}

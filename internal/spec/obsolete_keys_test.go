@@ -1,0 +1,33 @@
+package spec_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestOutdated(t *testing.T) {
+	old := "model: m\nstream: {topic: t}\nlabel: {column: y}\nfeatures: [{column: x}]\narchitecture: {kind: logistic}\ngate: {clip: 0.5}\n"
+	want := "job.yaml:6:14: gate.clip has no effect: versions are compared by their unclipped losses; leave it out"
+	if got := parse(t, old).ObsoleteKeyNotes(); !slices.Equal(got, []string{want}) {
+		t.Errorf("notes %q", got)
+	}
+	if got := parse(t, strings.Replace(old, "clip: 0.5", "", 1)).ObsoleteKeyNotes(); len(got) > 0 {
+		t.Errorf("notes %q on a default", got)
+	}
+}
+
+// A time column without a transform is used by its weekday, and the spec records that.
+func TestMoments(t *testing.T) {
+	doc := parse(t, "model: m\nstream: {topic: t}\nlabel: {column: class}\nfeatures: [{column: ts}, {name: hour, column: ts, part: hour}, {column: period}]\narchitecture: {kind: logistic}\n")
+	notes := doc.AddWeekdayParts(schema())
+	if len(notes) != 1 || !strings.Contains(notes[0], `job.yaml:4:21: column "ts" holds times: its weekday is used`) {
+		t.Errorf("notes %q", notes)
+	}
+	if err := doc.Check(schema()); err != nil {
+		t.Error(err)
+	}
+	if f := doc.Spec.Features; f[0].Part != "weekday" || f[1].Part != "hour" || f[2].Part != "" {
+		t.Errorf("parts %q, %q, %q", f[0].Part, f[1].Part, f[2].Part)
+	}
+}

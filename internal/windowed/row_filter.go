@@ -1,0 +1,108 @@
+package windowed
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/feature"
+)
+
+// condition is a compiled condition on rows. A nil condition is true for all rows.
+type condition struct {
+	reads  []string
+	makers sync.Pool
+}
+
+func newCondition(s *tidemill.Spec, where string, schema *arrow.Schema) *condition {
+	compiled := expr.CompileValid(&tidemill.Spec{Stream: s.Stream, Where: where, Rules: s.Rules}, schema)
+	if compiled == nil {
+		return nil
+	}
+	return &condition{compiled.Inputs(), sync.Pool{New: func() any { return compiled.NewMaker() }}}
+}
+
+// columns returns the topic's columns that the condition reads.
+func (c *condition) columns() []string {
+	if c == nil {
+		return nil
+	}
+	return c.reads
+}
+
+// excluded returns the rows for which the condition is not true, in ascending order. If rows lacks a column of the
+// condition, none is excluded.
+func (c *condition) excluded(rows arrow.RecordBatch) (bad []feature.BadRow) {
+	if c == nil {
+		return nil
+	}
+	m := c.makers.Get().(*expr.ColumnEvaluator) //nolint:forcetypeassert // the pool holds nothing else
+	defer c.makers.Put(m)
+	return feature.AppendExcludedRows(m, nil, rows)
+}
+
+// RowCondition returns the condition that selects the rows which a job's windows read.
+func RowCondition(s *tidemill.Spec) string {
+	if HasUpdates(s) {
+		return s.Updates.Where
+	}
+	return s.Where
+}
+
+// Excluded returns the rows that windows do not read because of a condition, in ascending order. As in SQL, WHERE
+// applies before window functions.
+func (p *Plan) Excluded(rows arrow.RecordBatch) []feature.BadRow { return p.counted.excluded(rows) }
+
+// Ignored returns the rows that windows do not read, in ascending order: those that Excluded or Check returns.
+func (p *Plan) Ignored(rows arrow.RecordBatch) []feature.BadRow {
+	return inOrder(append(p.Excluded(rows), p.Check(rows)...))
+}
+
+// UntrainedRows returns the rows that windows have read and that the job skips all the same, in ascending order. These are
+// repeats and, with updates.id, the records that fail the job's condition. rows must have its windowed aggregates.
+func (p *Plan) UntrainedRows(rows arrow.RecordBatch) []feature.BadRow {
+	bad := feature.DuplicateRows(rows)
+	if p.counted != p.trained {
+		bad = inOrder(append(bad, p.trained.excluded(rows)...))
+	}
+	return bad
+}
+
+// inOrder sorts rows by their index, and keeps the first entry for each.
+func inOrder(bad []feature.BadRow) []feature.BadRow {
+	slices.SortStableFunc(bad, func(a, b feature.BadRow) int { return a.Row - b.Row })
+	return slices.CompactFunc(bad, func(a, b feature.BadRow) bool { return a.Row == b.Row })
+}
+
+// Follow adds a batch from the log to m, and returns its rows with their windowed aggregates. Unlike Plan.Batch, it
+// first drops the rows that Ignored returns. Follow releases the rows of b, even if it fails.
+func (p *Plan) Follow(m *Pages, b tidemill.Batch) (tidemill.Batch, error) {
+	rows := b.Rows
+	defer func() { rows.Release() }()
+	if bad := p.Ignored(rows); len(bad) > 0 {
+		offsets, next := make([]int64, 0, rows.NumRows()), 0
+		for i := range int(rows.NumRows()) {
+			if next < len(bad) && bad[next].Row == i {
+				next++
+			} else {
+				offsets = append(offsets, b.Offset(i))
+			}
+		}
+		good := feature.DropRows(rows, bad)
+		rows.Release()
+		rows, b.Offsets = good, offsets
+	}
+	var err error
+	b.Rows, err = p.Batch(m, rows)
+	return b, err
+}
+
+// AddRows adds rows from the log to m without returning their aggregates. It skips the rows that Ignored returns.
+func (p *Plan) AddRows(m *Pages, rows arrow.RecordBatch) error {
+	good := feature.DropRows(rows, p.Ignored(rows))
+	defer good.Release()
+	return p.ingest(m, good)
+}

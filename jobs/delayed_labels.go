@@ -1,0 +1,249 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/sql"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// This file submits a model whose labels arrive later, in another topic. Its SQL statement expands to a pipe that joins
+// rows and labels, and a job that trains on the pipe's topic. Either both start or neither does.
+
+// submitLate validates the job, starts its pipe, and then starts the job. With until_end, the job starts once the pipe
+// has written all rows. If the job then cannot start, or ctx ends first, the pipe is undone.
+func (svc *Service) submitLate(ctx context.Context, s *Submission, doc *spec.Document, rows *sql.Rows, located func(error) error) (SubmitStatus, error) {
+	defer svc.lateSubmits.lock(rows.Name)()
+	was, err := svc.pipeStatus(ctx, rows.Name)
+	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
+		return SubmitStatus{}, err
+	}
+	hadTopic, err := svc.validateBeforePipe(ctx, s, rows)
+	if err != nil {
+		return SubmitStatus{}, located(err)
+	}
+	untilEnd, running := doc.Spec.Train.UntilEnd, false
+	if was.SQL != "" && hadTopic {
+		own, theirs, err := wantedAndExistingJoins(rows, &was, s.File)
+		if err != nil {
+			return SubmitStatus{}, err
+		}
+		if own.labels != theirs.labels {
+			return SubmitStatus{}, tidemill.Invalid("topic %s holds rows that were labelled by another EXISTS or come from another topic",
+				"choose another model name, or end the pipe and delete the topic: tidemill delete topic "+rows.Name, rows.Name)
+		}
+		// the same pipe already runs for an earlier job of this name
+		running = was.State == tidemill.JobRunning && !untilEnd && reflect.DeepEqual(own, theirs)
+	}
+	if running {
+		st, err := svc.submit(ctx, doc, s.From, "")
+		return st, located(err)
+	}
+	started, err := svc.submitPipe(ctx, &Submission{YAML: []byte(rows.SQL), File: s.File, UntilEnd: untilEnd})
+	if err != nil {
+		return SubmitStatus{}, rows.RemapError(err)
+	}
+	var st SubmitStatus
+	if untilEnd {
+		var leftOut []string
+		leftOut, err = svc.awaitPipe(ctx, rows.Name)
+		started.Notes = append(started.Notes, leftOut...)
+	}
+	if err == nil {
+		st, err = svc.submit(ctx, doc, s.From, "")
+	}
+	if err != nil {
+		if uerr := svc.undoPipe(ctx, rows.Name, &was, hadTopic); uerr != nil {
+			svc.log.Warn("the pipe of a refused job was not removed", "pipe", rows.Name, "err", uerr)
+			err = fmt.Errorf("%w\npipe %s may still run: %v", err, rows.Name, uerr)
+		}
+		return SubmitStatus{}, located(err)
+	}
+	note := fmt.Sprintf("pipe %s joins the rows of topic %s with their labels and writes them to its own topic, on which the model trains", rows.Name, rows.Topic)
+	st.Notes = slices.Concat(started.Notes, []string{note}, st.Notes)
+	return st, nil
+}
+
+// validateBeforePipe validates the job before its pipe starts, and reports whether the pipe's topic exists. If it does
+// not, validation uses an empty in-memory topic instead.
+func (svc *Service) validateBeforePipe(ctx context.Context, s *Submission, rows *sql.Rows) (hadTopic bool, err error) {
+	doc, _, _, err := s.document() // parse a fresh copy, because validation modifies the document
+	if err != nil {
+		return false, err
+	}
+	svc.awaitCleanup(ctx, doc.Spec.Model)
+	j := &newJob{svc: svc, doc: doc, from: s.From, join: joinDelay(rows.Name, rows.Within, rows.Time)}
+	defer j.close()
+	topic, err := svc.cfg.Source.Open(ctx, rows.Name)
+	hadTopic = err == nil
+	if errors.Is(err, tidemill.ErrNotFound) {
+		scratch := mem.New(mem.Config{})
+		defer scratch.Close()
+		topic, err = svc.placeholderTopic(ctx, scratch, doc, rows)
+	}
+	if err != nil {
+		return false, err
+	}
+	j.topic = topic
+	return hadTopic, j.validate(ctx)
+}
+
+// placeholderTopic creates an empty topic in scratch with the columns and partitions that the pipe's topic will have.
+func (svc *Service) placeholderTopic(ctx context.Context, scratch source.Stream, doc *spec.Document, rows *sql.Rows) (source.Topic, error) {
+	input, err := rows.InputSettings()
+	if err != nil {
+		return nil, err
+	}
+	if input.Stream.Kafka, _, err = source.CompletePipe(ctx, svc.cfg.Source, input, nil, true); err != nil {
+		return nil, openTopicError(doc, err)
+	}
+	events, err := source.OpenSpec(ctx, svc.cfg.Source, &input.Stream)
+	if err != nil {
+		return nil, openTopicError(doc, err)
+	}
+	defer events.Close()
+	info, err := events.Info(ctx)
+	if err != nil {
+		return nil, err
+	}
+	fields := slices.DeleteFunc(info.Schema.Fields(), func(f arrow.Field) bool { return f.Name == rows.Label })
+	fields = append(fields, arrow.Field{Name: rows.Label, Type: rows.Function.Type(), Nullable: true})
+	return scratch.Create(ctx, rows.Name, info.Partitions, arrow.NewSchema(fields, nil))
+}
+
+// awaitPipe waits until a pipe with until_end has written all its rows. It returns notes on the rows that the pipe left
+// out.
+func (svc *Service) awaitPipe(ctx context.Context, name string) (notes []string, err error) {
+	var now wire.PipeStatus
+	err = svc.waitUntil(ctx, func() (done bool, err error) {
+		now, err = svc.pipeStatus(ctx, name)
+		if err == nil && (now.State == tidemill.JobFailed || now.State == tidemill.JobPaused || now.State == tidemill.JobCancelled) {
+			err = fmt.Errorf("pipe %s is %s, and the job was not started: %s: %w", name, now.State, now.Reason, tidemill.ErrConflict)
+		}
+		return now.State == tidemill.JobFinished, err
+	})
+	for _, text := range wire.DescribeLeftOut(now.LeftOut) {
+		notes = append(notes, fmt.Sprintf("pipe %s left out %s", name, text))
+	}
+	if err == nil && now.Written == 0 && len(notes) > 0 {
+		err = tidemill.Invalid("no row has a final label: %s", "produce a longer history, shorten the interval, or submit without --until-end", strings.Join(notes, "; "))
+	}
+	return notes, err
+}
+
+// undoPipe ends the pipe of a job that did not start. It deletes the pipe and its topic unless they existed before; was is the earlier
+// pipe of this name, or the zero value. If a job reads the topic by now, the pipe stays.
+func (svc *Service) undoPipe(ctx context.Context, name string, was *wire.PipeStatus, hadTopic bool) error {
+	svc.submits.Lock()
+	defer svc.submits.Unlock()
+	ctx, stop := completionContext(ctx)
+	defer stop()
+	all, err := jobrecord.All(ctx, svc.cfg.Records)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(all, func(a tidemill.Assignment) bool { return a.Spec.Stream.Topic == name && !tidemill.JobOver(a.State) }) {
+		return nil
+	}
+	state, reason := tidemill.JobCancelled, "its job was not started"
+	if tidemill.JobOver(was.State) {
+		state, reason = was.State, was.Reason
+	}
+	// ErrInvalid means that the pipe has already ended
+	if err := svc.cfg.Pipes.Set(ctx, name, state, reason); err != nil && !errors.Is(err, tidemill.ErrInvalid) {
+		return err
+	}
+	if was.Name == "" {
+		if _, err := svc.deletePipe(ctx, name, false); err != nil {
+			return err
+		}
+	}
+	if hadTopic {
+		return nil
+	}
+	return svc.cfg.Source.Delete(ctx, name)
+}
+
+// submitLateRival starts a rival that trains on the topic of its model's pipe. Both then see the same rows, and no second pipe is needed.
+func (svc *Service) submitLateRival(ctx context.Context, s *Submission, doc *spec.Document, rows *sql.Rows) (SubmitStatus, error) {
+	topic := hostRows(doc, rows, s.RivalOf)
+	host, err := svc.pipeStatus(ctx, topic)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		j := &newJob{svc: svc, doc: doc, rivalOf: s.RivalOf}
+		if err := j.findHost(ctx); err != nil {
+			return SubmitStatus{}, err
+		}
+		return SubmitStatus{}, tidemill.Invalid("the labels of this statement come later, and model %q has no pipe %s that joins them",
+			fmt.Sprintf("select the label %s FROM %q, as that model does", j.host.Label.Column, j.host.Stream.Topic), s.RivalOf, topic)
+	}
+	if err != nil {
+		return SubmitStatus{}, err
+	}
+	own, theirs, err := wantedAndExistingJoins(rows, &host, s.File)
+	if err != nil {
+		return SubmitStatus{}, err
+	}
+	if !reflect.DeepEqual(own, theirs) {
+		return SubmitStatus{}, tidemill.Invalid("a rival predicts the same label on the same rows as model %q, and this statement joins rows and labels differently",
+			"give it the same FROM, EXISTS, labels.silence, stream.from, stream.offsets and time.max_out_of_order; `tidemill job "+topic+" --sql` prints them", s.RivalOf)
+	}
+	doc.Change(func(d *tidemill.Spec) { d.Stream.Topic = topic })
+	st, err := svc.submit(ctx, doc, s.From, s.RivalOf)
+	st.Notes = append(st.Notes, fmt.Sprintf("it trains on topic %s, which the pipe of model %s fills", topic, s.RivalOf))
+	return st, err
+}
+
+// hostRows returns the name of the topic of joined rows and labels for the model named by the argument host. It
+// replaces the model's name in the topic name that the SQL statement implies.
+func hostRows(doc *spec.Document, rows *sql.Rows, host string) string {
+	return host + strings.TrimPrefix(rows.Name, doc.Spec.Model)
+}
+
+// labelJoinSpec is a normalized description of a pipe that joins rows and labels. It omits the pipe's name and the statement's
+// formatting, so two joins can be compared.
+type labelJoinSpec struct {
+	labels              string // canonical text of the row selection and the label definitions
+	stream              tidemill.StreamSpec
+	silence, outOfOrder time.Duration // values of labels.silence and time.max_out_of_order
+}
+
+// wantedAndExistingJoins returns the join that a statement requests, and the join of an existing pipe.
+func wantedAndExistingJoins(rows *sql.Rows, pipe *wire.PipeStatus, file string) (own, theirs labelJoinSpec, err error) {
+	if own, err = parseLabelJoin(rows.SQL, file); err != nil {
+		return own, theirs, rows.RemapError(err)
+	}
+	theirs, err = parseLabelJoin(pipe.SQL, "pipe "+pipe.Name)
+	return own, theirs, err
+}
+
+func parseLabelJoin(statement, file string) (labelJoinSpec, error) {
+	stmt, err := sql.TranslatePipe([]byte(statement), file)
+	if err != nil {
+		return labelJoinSpec{}, err
+	}
+	doc, err := spec.Parse(stmt.YAML, file)
+	if err != nil {
+		return labelJoinSpec{}, stmt.RemapError(err)
+	}
+	s := doc.Spec
+	labels := fmt.Sprintf("%q %q %q", s.Stream.Topic, s.Where, stmt.Qualify)
+	for _, item := range stmt.Items {
+		if l := item.Later; l != nil { // column names are case-insensitive
+			labels += fmt.Sprintf(" %q %v %#v ", l.Topic, l.Within, l.Query) + strings.ToLower(fmt.Sprintf("%q", []string{item.Name, l.Key, l.Time, l.RowKey, l.RowTime}))
+		}
+	}
+	return labelJoinSpec{labels, s.Stream, stmt.Silence, s.Time.MaxOutOfOrder}, nil
+}

@@ -1,0 +1,146 @@
+package jobs
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/source"
+)
+
+// This file chooses the cuts at which a job creates extra versions for the gate to evaluate, in addition to
+// the cuts that its spec requests.
+
+// minTestRows returns the number of rows that must follow a cut for the gate to judge its version. It adds a margin to
+// gate.min_examples, because cuts fall on batch ends and the gate checks only about every 50 rows.
+func minTestRows(s *tidemill.Spec) int64 {
+	return s.Gate.MinExamples + s.Gate.MinExamples/20 + int64(s.Train.Batch)
+}
+
+// shortJobSnapshotRows returns a tenth of the given row count as the snapshot interval, if the job is too short to prove any single
+// version on later rows. The gate then judges all of the job's versions together. For any other job it returns 0.
+func shortJobSnapshotRows(s *tidemill.Spec, rows int64) int64 {
+	if s.Gate.Lined() || rows >= 2*minTestRows(s) || rows < 10 || s.Gate.Mode == tidemill.GateOff || s.Gate.Every > 0 {
+		return 0
+	}
+	return (rows + 9) / 10
+}
+
+// evaluationCutsByTenths returns the positions at which a job takes extra snapshots for the gate (Assignment.Proofs): after one tenth
+// of the existing rows, after two tenths, and so on. The argument next holds the topic's end offsets. If gate.every is
+// set or there are too few rows, the end is the only position.
+func evaluationCutsByTenths(s *tidemill.Spec, next tidemill.Cut) []int64 {
+	next = next.Clone()
+	for p, end := range s.Train.End[:min(len(s.Train.End), len(next))] { // the job's end may lie beyond the existing rows
+		next[p] = min(next[p], end)
+	}
+	begin, end := tidemill.Cut(s.Stream.Offsets).Rows(), next.Rows()
+	if rows := end - begin; rows >= 20 && s.Gate.Every == 0 {
+		var out []int64
+		for k := range int64(10) {
+			out = append(out, begin+(k+1)*rows/10)
+		}
+		return out
+	}
+	return []int64{end}
+}
+
+// A job with a label delay takes extra snapshots, half a delay apart, in the last closeTenths tenths of the existing
+// rows. It takes at most closePerTenth of them per tenth, at least minCloseRows rows apart.
+const (
+	closeTenths   = 5
+	closePerTenth = 10
+	minCloseRows  = 50
+)
+
+// cutsForDelay adds snapshot positions between the given ones, which are a tenth of the rows apart, unless the label
+// delay is much longer than such a tenth. To measure the loss at the label delay, the gate needs a version that is
+// about one delay older than each row. Only the later rows get more positions, because the reported loss covers the
+// last third of the rows.
+func (j *newJob) cutsForDelay(ctx context.Context, tenths []int64) ([]int64, error) {
+	s := j.doc.Spec
+	if len(tenths) <= closeTenths || s.Label.Delay.IsZero() || s.Label.Delay.Forever {
+		return tenths, nil
+	}
+	from, end := tenths[len(tenths)-1-closeTenths], tenths[len(tenths)-1]
+	tenth, gap := (end-from)/closeTenths, s.Label.Delay.Rows
+	if gap == 0 {
+		span, err := j.closeSpan(ctx)
+		delay := float64(s.Label.Delay.Time.Milliseconds())
+		if span <= delay || err != nil {
+			return tenths, err
+		}
+		gap = int64(float64(end-from) * delay / span)
+	}
+	gap = max(gap/2, minCloseRows, tenth/closePerTenth)
+	if every := s.Train.Snapshot.Rows; every > 0 && every <= 2*gap {
+		return tenths, nil
+	}
+	out, parts := slices.Clone(tenths), (tenth+gap/2)/gap
+	for _, at := range tenths[len(tenths)-1-closeTenths : len(tenths)-1] {
+		for k := int64(1); k < parts; k++ {
+			out = append(out, at+k*tenth/parts)
+		}
+	}
+	slices.Sort(out)
+	return out, nil
+}
+
+// closeSpan estimates the event time, in milliseconds, that the last closeTenths tenths of the existing rows span. It
+// samples the largest partition, and returns 0 if these rows have no times.
+func (j *newJob) closeSpan(ctx context.Context) (float64, error) {
+	const probeRows = 15 // enough rows that a few wrong times do not move their median
+	s := j.doc.Spec
+	var largest tidemill.Range
+	var partition int
+	for p, next := range j.info.Next {
+		r := tidemill.Range{First: j.info.First[p], Next: next}
+		if p < len(s.Stream.Offsets) {
+			r.First = max(r.First, s.Stream.Offsets[p])
+		}
+		if p < len(s.Train.End) {
+			r.Next = min(r.Next, s.Train.End[p])
+		}
+		if r.Next-r.First > largest.Next-largest.First {
+			largest, partition = r, p
+		}
+	}
+	clock := feature.NewClock(s, j.info.Schema)
+	var medians [2]float64
+	for i, to := range []int64{largest.Next - (largest.Next-largest.First)*closeTenths/10, largest.Next} {
+		from := max(largest.First, to-probeRows)
+		var times []int64
+		for b, err := range source.ScanHead(ctx, j.topic, partition, tidemill.Range{First: from, Next: largest.Next}, to-from, probeRows) {
+			if err != nil {
+				return 0, err
+			}
+			times = append(times, clock.Times(nil, b.Rows)...)
+		}
+		times = slices.DeleteFunc(times, func(t int64) bool { return t == feature.NoTime })
+		if len(times) == 0 {
+			return 0, nil
+		}
+		slices.Sort(times)
+		medians[i] = float64(times[len(times)/2])
+	}
+	return medians[1] - medians[0], nil
+}
+
+// evaluationCutPosition returns the position of an extra snapshot (Assignment.Proof) whose version is evaluated on the remaining rows
+// of the topic. The argument next holds the topic's end offsets. A fifth of the rows is held out, or the gate's minimum
+// if that is more. evaluationCutPosition returns 0 if that would be more than half of the rows, or if a regular snapshot already
+// leaves as many.
+func evaluationCutPosition(s *tidemill.Spec, next tidemill.Cut) int64 {
+	if s.Train.End != nil {
+		next = s.Train.End
+	}
+	begin := tidemill.Cut(s.Stream.Offsets).Rows()
+	rows := next.Rows() - begin
+	fresh := max(rows/5, minTestRows(s))
+	every := s.Train.Snapshot.Rows
+	if s.Gate.Mode == tidemill.GateOff || s.Gate.Every > 0 || fresh > rows/2 || every > 0 && every <= rows-fresh {
+		return 0
+	}
+	return begin + rows - fresh
+}

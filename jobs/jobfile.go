@@ -1,0 +1,113 @@
+package jobs
+
+import (
+	"context"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/sql"
+	"github.com/tidemill/tidemill/internal/upload"
+)
+
+// Submission is a job file together with the options of the submit command.
+type Submission struct {
+	YAML []byte // content of the job file: YAML or an SQL statement
+	File string // name of the job file, for error messages
+	// UntilEnd makes the job finish at the current end of the stream.
+	UntilEnd bool
+	From     From
+	Graph    string // SHA-256 of the previously uploaded graph file
+	// Files maps the name of each model file that the job's columns use to its SHA-256. The files must already be
+	// uploaded.
+	Files map[string]string
+	// RivalOf names the model that the job competes with. It is "" if the job is not a rival.
+	RivalOf string
+}
+
+// Accept validates a whole submission against its topic and starts the job; see SubmitFrom.
+func (svc *Service) Accept(ctx context.Context, s *Submission) (SubmitStatus, error) {
+	if err := upload.CheckJobFile(s.YAML); err != nil {
+		return SubmitStatus{}, err
+	}
+	if sql.IsInsert(s.YAML) {
+		if s.RivalOf != "" {
+			return SubmitStatus{}, tidemill.Invalid("a statement that fills a topic cannot be a rival", "leave --rival-of out")
+		}
+		return svc.submitPipe(ctx, s)
+	}
+	doc, rows, located, err := s.document()
+	if err != nil {
+		return SubmitStatus{}, err
+	}
+	var st SubmitStatus
+	switch {
+	case rows == nil:
+		st, err = svc.submit(ctx, doc, s.From, s.RivalOf)
+	case s.RivalOf != "":
+		st, err = svc.submitLateRival(ctx, s, doc, rows)
+	default:
+		return svc.submitLate(ctx, s, doc, rows, located)
+	}
+	return st, located(err)
+}
+
+// document parses the job file with parseJobFile, and applies the submission's flags and files. Each call returns a new
+// document.
+func (s *Submission) document() (doc *spec.Document, rows *sql.Rows, located func(error) error, err error) {
+	if doc, rows, located, err = parseJobFile(s.YAML, s.File); err != nil {
+		return nil, nil, nil, err
+	}
+	doc.Change(func(d *tidemill.Spec) {
+		d.Train.UntilEnd = d.Train.UntilEnd || s.UntilEnd
+		setGraph(d, s.Graph)
+		setModelFiles(d, s.Files)
+	})
+	return doc, rows, located, nil
+}
+
+// NeedsOf returns the graph file and model files that a job file refers to.
+func NeedsOf(yaml []byte, file string) (Needs, error) {
+	if err := upload.CheckJobFile(yaml); err != nil {
+		return Needs{}, err
+	}
+	if sql.IsInsert(yaml) {
+		return Needs{}, nil
+	}
+	doc, _, _, err := parseJobFile(yaml, file)
+	if err != nil {
+		return Needs{}, err
+	}
+	return Needs{Graph: doc.Spec.Architecture.File, Files: expr.ScoredFileNames(doc.Spec)}, nil
+}
+
+// Spec returns a job's file with every inferred choice and default written out. For a pipe it returns the SQL
+// statement.
+func (svc *Service) Spec(ctx context.Context, job string) (string, error) {
+	if p, err := svc.pipeStatus(ctx, job); err == nil {
+		return p.SQL + "\n", nil
+	}
+	a, err := svc.record(ctx, job)
+	if err != nil {
+		return "", err
+	}
+	text, err := svc.specYAML(ctx, &a.Spec)
+	return string(text), err
+}
+
+// parseJobFile parses a job given as YAML or as an SQL statement. The returned function located maps an error's
+// position in the YAML generated from SQL back to the submitted text; the caller applies it to later errors.
+//
+// rows describes the label join if the job's labels arrive later in another topic. Otherwise it is nil.
+func parseJobFile(text []byte, file string) (doc *spec.Document, rows *sql.Rows, located func(error) error, err error) {
+	located = func(err error) error { return err }
+	if sql.LooksLikeStatement(text) { // check the content, not the file name, because a client may have translated the SQL already
+		t, err := sql.Translate(text, file)
+		if err != nil {
+			return nil, nil, nil, err
+		}
+		text, rows, located = t.YAML, t.Rows(), t.RemapError
+	}
+	doc, err = spec.Parse(text, file)
+	return doc, rows, located, located(err)
+}

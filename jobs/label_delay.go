@@ -1,0 +1,130 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/colname"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/spec"
+)
+
+// This file sets label.delay for a job whose file does not state it.
+
+// labelDelay is a label delay that the job file does not state. It is derived from a label join or from a rival's
+// model.
+type labelDelay struct {
+	delay  tidemill.Delay
+	column string // name of the event time column; "" if the job's topic has none
+	origin string // describes the source of the delay, for notes to the user
+}
+
+// joinDelay returns the delay of a label join that waits for labels for the duration within.
+func joinDelay(topic string, within time.Duration, column string) labelDelay {
+	return labelDelay{tidemill.Delay{Time: within}, column, "the interval of the label join that fills topic " + topic}
+}
+
+// topicDelay returns the delay of the label join that fills a job's topic, or the zero value if there is none.
+func (svc *Service) topicDelay(ctx context.Context, s *tidemill.StreamSpec) (labelDelay, error) {
+	if svc.cfg.Pipes == nil || s.Kafka != nil {
+		return labelDelay{}, nil
+	}
+	pipes, err := svc.cfg.Pipes.List(ctx)
+	var longest labelDelay
+	for i := range pipes {
+		if p := &pipes[i]; p.Into == s.Topic && p.Within > longest.delay.Time {
+			longest = joinDelay(s.Topic, p.Within, p.TimeColumn)
+		}
+	}
+	return longest, err
+}
+
+// implyDelay sets label.delay unless the job file sets it, even to 0. A rival job gets the delay of the model that it
+// competes with. Any other job gets the delay of the label join that writes its topic. If the delay is in event time
+// and the file names no time column, that column is taken from the same source.
+func (j *newJob) implyDelay(ctx context.Context) (err error) {
+	doc, implied := j.doc, j.join
+	switch {
+	case !doc.Spec.HasLabel():
+		return nil
+	case j.host != nil && edition.LabelDelay.In(j.host.Rules):
+		implied = labelDelay{j.host.Label.Delay, j.host.Time.Column, "that of model " + j.rivalOf}
+	case implied.delay.IsZero():
+		if implied, err = j.svc.topicDelay(ctx, &doc.Spec.Stream); err != nil {
+			return err
+		}
+	}
+	delay, column := doc.Spec.Label.Delay, doc.Spec.Time.Column
+	if column == "" {
+		column = j.topicColumn(implied.column)
+	}
+	switch {
+	case doc.SetsKey("label.delay") || !delay.IsZero() || implied.delay.IsZero():
+	case !edition.LabelDelay.In(j.rules()):
+		j.note(fmt.Sprintf("labels arrive %s late, and a job with rules: %d cannot take that into account: its reported losses may be lower than clients will see", implied.delay, j.rules()))
+	case implied.delay.Time > 0 && column == "":
+		j.note(fmt.Sprintf("labels arrive %s late, and the job has no time column: name one in time.column, or state label.delay in rows", implied.delay))
+	default:
+		delay = implied.delay
+		j.note(fmt.Sprintf("label.delay is %s, %s", delay, implied.origin))
+	}
+	doc.Change(func(s *tidemill.Spec) {
+		s.Label.Delay = delay
+		if delay.Time > 0 {
+			s.Time.Column = column
+		}
+	})
+	if delay.Forever && !doc.Spec.Train.UntilEnd && doc.Spec.Train.End == nil {
+		j.note("label.delay is forever, which is meant for a job that ends. This job keeps running, and uses new labels later than it could: " +
+			"write how late labels arrive, such as 7d or 50 rows, or 0 if they are known at once")
+	}
+	return nil
+}
+
+// inferTimeColumn returns the first time column by which the topic is sorted, or "". The features of s must have been
+// inferred.
+func (j *newJob) inferTimeColumn(ctx context.Context, s tidemill.Spec) (string, error) {
+	for _, u := range s.Choice.Columns {
+		if !autospec.HoldsTimes(u) {
+			continue
+		}
+		s.Time.Column = u.Name
+		if name, err := merged.Column(ctx, &s, j.topic, j.info); name != "" || err != nil {
+			return name, err
+		}
+	}
+	return "", nil
+}
+
+// topicColumn looks up a column name without regard to case. It returns the topic's spelling, or "" if the topic has no
+// such column.
+func (j *newJob) topicColumn(name string) string {
+	f, _ := colname.Field(j.info.Schema, name)
+	return f.Name
+}
+
+// rules returns the edition of the learning rules (Spec.Rules) that the job will have. A job that inherits the features
+// of a snapshot without edition.StableFeatures keeps that snapshot's edition, even if its file names another.
+func (j *newJob) rules() int {
+	if j.origin != nil && j.doc.Open() && !edition.StableFeatures.In(j.origin.Spec.Rules) {
+		return j.origin.Spec.Rules
+	}
+	return j.doc.Spec.Rules
+}
+
+// specYAML returns a job's spec as YAML. If the job has no label delay although a label join would imply one, the YAML
+// states a delay of 0 explicitly.
+func (svc *Service) specYAML(ctx context.Context, s *tidemill.Spec) ([]byte, error) {
+	if !s.HasLabel() || !s.Label.Delay.IsZero() || !edition.LabelDelay.In(s.Rules) {
+		return spec.Write(s), nil
+	}
+	implied, err := svc.topicDelay(ctx, &s.Stream)
+	if implied.delay.IsZero() {
+		return spec.Write(s), err
+	}
+	return spec.WriteZeroDelay(s), err
+}

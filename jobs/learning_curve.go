@@ -1,0 +1,36 @@
+package jobs
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidemill/tidemill/internal/progress"
+	"github.com/tidemill/tidemill/internal/quality"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// LearningCurve returns the job's progressive validation curve so far.
+func (svc *Service) LearningCurve(ctx context.Context, job string) (progress.Curve, error) {
+	st, err := svc.Status(ctx, job)
+	if err != nil || st.Validation == nil {
+		return progress.Curve{Windows: []progress.LossWindow{}}, err
+	}
+	return st.Validation.Curve(), nil
+}
+
+// Now converts a job's status into a sample for the model's history.
+func Now(j *Status) quality.Now {
+	n := quality.Now{At: time.Now().UnixMilli(), Examples: j.Examples, Served: j.Served, Alerts: j.Alerts}
+	for _, rows := range j.Behind {
+		n.Behind += rows
+	}
+	if j.Live != nil {
+		n.Live = &quality.Losses{Version: j.Live.Version, Rows: j.Live.Rows, Loss: j.Live.Loss, Constant: j.Live.Constant}
+	}
+	for _, d := range j.Notices {
+		if d.Kind == wire.NoticeDrift || d.Column != "" && d.Kind != wire.NoticeNumber && !d.OfInputs() {
+			n.Drift = append(n.Drift, quality.Drift{Column: d.Column, What: d.What})
+		}
+	}
+	return n
+}

@@ -1,0 +1,61 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/deadletter"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// BadStatus describes a job's bad rows and dead letters.
+type BadStatus struct {
+	Counts map[string]int64   `json:"counts,omitempty"` // number of bad rows, by cause
+	Max    tidemill.BadBudget `json:"max"`              // bad-row budget, from the spec or set by an operator on resume
+	// Accepted is the number of bad rows that do not count against the budget, because an operator resumed the job
+	// after they occurred.
+	Accepted int64 `json:"accepted,omitempty"`
+	// Topic is the dead-letter topic, or "" if it does not exist yet. Letters is the number of its rows, from all
+	// lineages of the job.
+	Topic   string `json:"topic,omitempty"`
+	Letters int64  `json:"letters"`
+	// Waiting is the number of bad rows that are listed in a manifest but not yet written to the topic. Trouble
+	// describes the error that prevents writing them, if any.
+	Waiting int    `json:"waiting,omitempty"`
+	Trouble string `json:"trouble,omitempty"`
+}
+
+// badStatus fills in st.Bad, except for the counts. If the stream is unreachable, it reports that in Trouble instead of
+// failing.
+func (svc *Service) badStatus(ctx context.Context, st *Status, a *tidemill.Assignment, live *wire.JobLive) {
+	b := &st.Bad
+	b.Max, b.Accepted = a.Spec.Train.MaxBadRows, a.Pardon.Bad
+	if !a.Pardon.MaxBadRows.IsZero() {
+		b.Max = a.Pardon.MaxBadRows
+	}
+	if live != nil {
+		b.Waiting, b.Trouble = live.DeadWaiting, live.DeadTrouble
+	}
+	if st.BadRows == 0 {
+		return
+	}
+	info, err := svc.lettersInfo(ctx, a.Job)
+	switch {
+	case err == nil:
+		b.Topic, b.Letters = info.Name, info.Next.Rows()
+	case !errors.Is(err, tidemill.ErrNotFound):
+		b.Trouble = err.Error()
+	}
+}
+
+// lettersInfo describes a job's dead-letter topic. It returns tidemill.ErrNotFound if the topic does not exist yet.
+func (svc *Service) lettersInfo(ctx context.Context, job string) (source.Info, error) {
+	topic, err := svc.cfg.Source.Open(ctx, deadletter.TopicName(job))
+	if err != nil {
+		return source.Info{}, err
+	}
+	defer topic.Close()
+	return topic.Info(ctx)
+}

@@ -1,0 +1,139 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/numtext"
+	"github.com/tidemill/tidemill/internal/route"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// addCounts adds windowed counts per key to a job whose features were inferred for architecture auto. It does so only
+// if the topic has a time column and repeating keys, and the counts lower the loss in a trial.
+func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info) error {
+	if s.Remembers() || s.Train.Lanes > 1 || !hasTime(s) {
+		return nil
+	}
+	log, err := firstRows(ctx, s, topic, info, rowsForTrial(s))
+	defer rows.ReleaseAll(log)
+	if err != nil {
+		return err
+	}
+	keys, err := autospec.FindKeys(s, info.Schema, log)
+	if err != nil || len(keys.All) == 0 {
+		return err
+	}
+	if err := svc.keepFollowedKeys(ctx, s, keys, info.Schema); err != nil {
+		return err
+	}
+	if err := keepPartitionedKeys(ctx, s, keys, topic, info); err != nil {
+		return err
+	}
+	helpful, gain, err := keys.FindHelpful(ctx, s, info.Schema, log)
+	if err != nil || len(helpful) == 0 {
+		return err
+	}
+	with := autospec.WithCounts(s, keys.Time, helpful)
+	s.Time.Column, s.Columns, s.Features = with.Time.Column, with.Columns, with.Features
+	var names []string
+	for _, k := range helpful {
+		for _, m := range k.Columns() {
+			names = append(names, m.Name)
+			s.Choice.Columns = append(s.Choice.Columns, tidemill.ColumnUse{Name: m.Name, As: tidemill.AsCount, Why: fmt.Sprintf("rows with the same %s within %s", k.Column, windowed.Span(m.Within))})
+		}
+	}
+	u := numtext.LossUnit{Regression: s.Label.Type == tidemill.Regression}
+	s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("added windowed counts of earlier rows (%s), which lowered the %s by %.0f %%. Predictions count the rows that are in the topic at the time of the request, so append events as they happen",
+		strings.Join(names, " and "), u.Name(), 100*u.Gain(gain)))
+	return nil
+}
+
+// keepFollowedKeys removes the key columns for which serving replicas could not compute windowed counts. If replicas
+// read their events from a topic other than the job's, that topic must have the key and time columns with the same
+// types.
+func (svc *Service) keepFollowedKeys(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, schema *arrow.Schema) error {
+	if edition.FollowedPipes.In(s.Rules) {
+		pipes, err := svc.listPipes(ctx)
+		if err != nil {
+			return err
+		}
+		followed := false // whether pipes lead from the followed topic to the job's
+		keys.All = slices.DeleteFunc(keys.All, func(k autospec.Key) bool {
+			steps, err := route.Find(autospec.WithCounts(s, keys.Time, []autospec.Key{k}), schema, pipes)
+			followed = followed || len(steps) > 0
+			return err != nil
+		})
+		if followed || s.Stream.Follow == "" {
+			return nil
+		}
+	}
+	name := s.Stream.Follow
+	if name == "" && s.Stream.Kafka == nil {
+		var err error
+		if name, err = svc.eventTopic(ctx, s.Stream.Topic); err != nil {
+			return err
+		}
+	}
+	if name == "" {
+		return nil
+	}
+	events := s.Stream
+	events.Topic = name
+	topic, err := source.OpenSpec(ctx, svc.cfg.Source, &events)
+	if err != nil {
+		return err
+	}
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	if err != nil {
+		return err
+	}
+	has := func(column string) bool {
+		own, there := schema.FieldIndices(column), info.Schema.FieldIndices(column)
+		return len(there) > 0 && arrow.TypeEqual(schema.Field(own[0]).Type, info.Schema.Field(there[0]).Type)
+	}
+	keys.All = slices.DeleteFunc(keys.All, func(k autospec.Key) bool { return !has(keys.Time) || !has(k.Column) })
+	return nil
+}
+
+// keepPartitionedKeys removes each key column whose equal values are spread over several partitions, and adds a note
+// about it.
+func keepPartitionedKeys(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, topic source.Topic, info source.Info) error {
+	if info.Partitions == 1 || merged.InTimeOrder(s) {
+		return nil
+	}
+	kept := keys.All[:0]
+	for _, k := range keys.All {
+		plan, err := windowed.Compile(autospec.WithCounts(s, keys.Time, []autospec.Key{k}), info.Schema, nil)
+		if err != nil {
+			return err
+		}
+		seen, apart := plan.NewKeySpreadDetector(info.Name), error(nil)
+		seen.Grown = len(info.Former) > 0
+		if err := source.Sample(ctx, topic, info, partitionSampleRows, func(p int, rec arrow.RecordBatch) {
+			if apart == nil {
+				apart = seen.Observe(p, rec)
+			}
+		}); err != nil {
+			return err
+		}
+		if apart == nil {
+			kept = append(kept, k)
+			continue
+		}
+		s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("each value of %q occurs %.0f times on average: produce the rows with --key %s to allow windowed counts by it", k.Column, k.Again, k.Column))
+	}
+	keys.All = kept
+	return nil
+}

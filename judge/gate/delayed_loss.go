@@ -1,0 +1,189 @@
+package gate
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+)
+
+// This file measures a job's loss at its label delay: each row is also scored by a version that is about one delay
+// older than the row (a marked version, see delayed_versions.go). If these versions fall behind the baseline, a veto stops the
+// job's versions from serving. This test reacts only one delay later, so it supplements the tests on the newest
+// version, which catch a broken version at once.
+
+// CheckDelayed names the evidence from rows that were scored at the label delay.
+const CheckDelayed = "at_delay"
+
+// Delayed holds the losses of a version on unseen rows, for a Line with a label delay. The rows are either live rows
+// that the preceding Answered event has counted, or a sample of the rows that existed before the first version.
+type Delayed struct {
+	By int64 // the scoring version, as returned by Line.Marked
+	// Early is true if the rows were scored by the newest version that was not trained on them, instead of a version
+	// that is one label delay older. This happens in the initial backlog while no version is old enough, and throughout
+	// it if the delay is forever. Such rows do not count towards a veto.
+	Early bool
+	Live  bool // the rows arrived after the first version was ready to serve
+	// Loss holds the scoring version's loss on each row. Prior holds the loss of the constant baseline as of that
+	// version's cut, so both lack the same labels.
+	Loss, Prior []float32
+	Weights     []float32 // row weights; nil means 1 for all rows
+	Stride      float64   // number of stream rows that each sampled row represents; 0 means 1
+}
+
+func (Delayed) event() {}
+
+// delayedLossState is the part of a LineState that only a job with a label delay has.
+type delayedLossState struct {
+	Marks    []Mark `json:"marks,omitempty"`
+	Examples int64  `json:"examples,omitempty"` // rows that the newest version was trained on
+	By       int64  `json:"by,omitempty"`       // the version that last scored rows at the label delay
+	// Veto is true while the losses at the label delay show that the job's versions are worse than the baseline. None
+	// of these versions serves then.
+	Veto bool `json:"veto,omitempty"`
+	// Lost sums the excess loss of the job's versions over the baseline at the label delay. During a veto it sums the
+	// baseline's excess loss instead. Stretch, High, Record and Debt have the same meaning as in LineState.
+	Lost    Account              `json:"lost,omitzero"`
+	Stretch meanLossesSinceReset `json:"stretch,omitzero"`
+	High    float64              `json:"high,omitempty"`
+	Record  float64              `json:"record,omitempty"`
+	Debt    float64              `json:"debt,omitempty"`
+	// Leads holds by how many nats the job's versions beat the baseline at the label delay, for each interval between
+	// two entries of Marks, newest first. It covers two delays.
+	Leads [2 * marksPerDelay]float64 `json:"leads,omitzero"`
+}
+
+// beatsBaseline reports whether the job's versions, scored at the label delay, have beaten the baseline in total over the last
+// two delays. These losses come from versions that are one delay old, so a veto for a shorter bad period would start
+// only after that period is over.
+func (d *delayedLossState) beatsBaseline() bool {
+	var sum float64
+	for _, lead := range d.Leads {
+		sum += lead
+	}
+	return sum > 0
+}
+
+// setVeto sets whether the job's versions are barred from serving because of their loss at the label delay. It restarts
+// the sum of excess loss.
+func (d *delayedLossState) setVeto(veto bool) {
+	d.Veto, d.Lost, d.Stretch, d.High, d.Record = veto, Account{}, meanLossesSinceReset{}, 0, 0
+}
+
+// unmarkAfter stops using the versions after the given one to score rows at the label delay. They have been discarded.
+func (d *delayedLossState) unmarkAfter(version int64) {
+	d.Marks = slices.DeleteFunc(slices.Clone(d.Marks), func(m Mark) bool { return m.Version > version })
+}
+
+// isVetoedByDelayedLoss reports whether a predictor must not serve because of the losses at the label delay.
+func (s *LineState) isVetoedByDelayedLoss(who int) bool {
+	return s.Delayed.Veto && (who == byNewest || who == byKept && !s.Outside)
+}
+
+// delayedLimit returns the loss difference at the label delay, in nats, that starts or ends a veto on the job's
+// versions. One version scores many neighbouring rows, so their losses are correlated. Starting a veto therefore needs
+// at least updatedLimit, as does replacing a version that gets live updates.
+func (l *Line) delayedLimit() float64 {
+	d := &l.s.Delayed
+	if d.Veto {
+		return l.leastLimit + debtShare*d.Debt
+	}
+	return max(l.leastLimit, updatedLimit, min(mostLimit, l.leastLimit+d.Record))
+}
+
+func (l *Line) addDelayedLosses(e *Delayed) error {
+	n := len(e.Loss)
+	switch {
+	case l.cfg.Delay.IsZero():
+		return tidemill.Invalid("got losses at the label delay for model %s", "the model has no label.delay", l.cfg.Model)
+	case e.By == 0 || len(e.Prior) != n || e.Weights != nil && len(e.Weights) != n:
+		return tidemill.Invalid("got %d delayed losses of version %d, but %d baseline losses and %d weights", "give one per row", n, e.By, len(e.Prior), len(e.Weights))
+	case l.s.Label.Stands:
+		return nil
+	}
+	s, window := &l.s, &l.s.Figures.Fresh
+	if !e.Early {
+		s.Delayed.By, window = e.By, &s.Figures.Delayed
+	}
+	for i, loss := range e.Loss {
+		weight, prior := weightOf(e.Weights, i), float64(e.Prior[i])
+		if !(weight > 0) || !finite(weight) || !finite(prior) {
+			continue
+		}
+		unit := l.Unit(weight)
+		window.add(weight, servedRowLoss(loss, prior, unit), prior, max(1, e.Stride))
+		if !e.Early && unit > 0 {
+			l.countDelayed(inNats(loss, prior, unit), unit*prior, weight, unit, e.Live)
+		}
+	}
+	return nil
+}
+
+// countDelayed adds one row's losses at the label delay, in nats: that of the scoring version and that of the baseline.
+// If their summed difference reaches its threshold, it starts or ends the veto on the job's versions.
+func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
+	s, d := &l.s, &l.s.Delayed
+	excess := marked - constant
+	d.Leads[0] -= excess
+	if d.Veto {
+		excess = -excess
+	} else if live {
+		d.Debt = max(0, d.Debt+excess)
+	}
+	d.Lost.Add(excess)
+	if d.Lost.Sum == 0 {
+		d.Stretch, d.Record = meanLossesSinceReset{}, max(d.Record, d.High)
+	} else {
+		d.Stretch.add(weight, marked/unit, constant/unit)
+		d.High = max(d.High, d.Lost.Sum)
+	}
+	if d.Lost.Owed() < l.delayedLimit() || !d.Veto && d.beatsBaseline() {
+		return
+	}
+	was, evidence := l.servingVersion(), l.vetoCheck()
+	d.setVeto(!d.Veto)
+	if !d.Veto || s.ByHand {
+		return // after a veto, the tests on the newest version decide when the job's versions serve again
+	}
+	withdraw := s.isVetoedByDelayedLoss(s.Serves)
+	if s.isVetoedByDelayedLoss(byKept) { // drop the anchor, because it would be out of date when the veto ends
+		l.setAnchor(0)
+	}
+	if !withdraw {
+		return
+	}
+	l.switchChampion(byConstant)
+	if live {
+		l.emitTakeover(was, evidence)
+	} else {
+		l.pending = &evidence
+	}
+}
+
+// reviewVeto is called at the end of the initial backlog. It lifts a veto on the job's versions if their reported mean
+// loss at the label delay is below the baseline's. A few bad rows at the end of a table must not decide the outcome.
+func (l *Line) reviewVeto() {
+	if m := l.s.Figures.Delayed.means(); l.s.Delayed.Veto && m.Newest < m.Constant {
+		l.s.Delayed.setVeto(false)
+	}
+}
+
+// vetoCheck returns the evidence that the job's versions are worse than the baseline at the label delay. It is called
+// just before they are barred from serving.
+func (l *Line) vetoCheck() tidemill.Check {
+	d := &l.s.Delayed
+	r, lead, limit := d.Stretch, d.Lost.Owed(), l.delayedLimit()
+	return tidemill.Check{
+		Name: CheckDelayed, Status: Failed,
+		Detail: fmt.Sprintf("at the label delay of %s, the job's versions did worse than the constant baseline over the last %s rows: %s, a total difference of %.1f nats (threshold %.1f). The baseline serves until they do better",
+			l.cfg.Delay, formatThousands(r.Rows), l.describeLosses(r.Served, r.Other), lead, limit),
+		Values: map[string]float64{"rows": float64(r.Rows), "nats": lead, "nats_needed": limit, "loss": r.Served, "constant_loss": r.Other},
+	}
+}
+
+// vetoReason returns the reason why the newest version does not serve during a veto.
+func (l *Line) vetoReason() string {
+	m := l.s.Figures.Delayed.means()
+	return fmt.Sprintf("at the label delay of %s, the job's versions have fallen behind the constant baseline (%s over %s rows); they have regained %.1f nats, and need %.1f to serve again",
+		l.cfg.Delay, l.describeLosses(m.Newest, m.Constant), formatThousands(m.Rows), l.s.Delayed.Lost.Owed(), l.delayedLimit())
+}

@@ -1,0 +1,241 @@
+package gate
+
+import "github.com/tidemill/tidemill"
+
+// This file sums the champion's excess loss over each alternative in a CUSUM (Account), and decides when an alternative
+// takes over.
+
+func (l *Line) addAnsweredRows(e *Answered) error {
+	n := len(e.Labels)
+	if e.Partition < 0 || e.Partition >= l.cfg.Partitions || e.By == 0 || len(e.Prior) != n || len(e.Newest) != n ||
+		e.Weights != nil && len(e.Weights) != n || e.Kept != nil && len(e.Kept) != n || e.Before != nil && len(e.Before) != n ||
+		e.Unscored != nil && len(e.Unscored) != n+1 {
+		return tidemill.Invalid("got %d rows of partition %d for version %d, but %d baseline losses, %d losses of that version and %d of the anchor", "give one per row",
+			n, e.Partition, e.By, len(e.Prior), len(e.Newest), len(e.Kept))
+	}
+	l.incomparable = e.Incomparable
+	l.s.Label.Gaps = l.s.Label.Gaps || e.Gap
+	if e.Live {
+		if len(l.s.Counted) <= e.Partition {
+			l.s.Counted = append(l.s.Counted, make(tidemill.Cut, e.Partition+1-len(l.s.Counted))...)
+		}
+		if e.Range.First < l.s.Counted[e.Partition] {
+			return tidemill.Invalid("got rows %v of partition %d, which is already counted up to offset %d", "pass each row once", e.Range, e.Partition, l.s.Counted[e.Partition])
+		}
+		l.s.Counted[e.Partition] = e.Range.Next
+	}
+	if n > 0 {
+		l.s.Updated = e.Updated
+	}
+	for i := range n {
+		l.passOver(e, i)
+		weight, prior := weightOf(e.Weights, i), float64(e.Prior[i])
+		if !(weight > 0) || !finite(weight) || !finite(prior) {
+			continue
+		}
+		unit := l.s.Units.natsPerLoss(weight, l.logs)
+		l.s.Units.addRow(weight, prior)
+		nats := func(loss float32) float64 { return inNats(loss, prior, unit) }
+		loss := [numPredictors]float64{byConstant: unit * prior, byNewest: nats(e.Newest[i])}
+		if e.Kept != nil {
+			loss[byKept] = nats(e.Kept[i])
+		}
+		if l.watchLabel(e, i) {
+			continue
+		}
+		l.addServedLoss(e, i, weight, prior, unit)
+		if unit > 0 {
+			l.s.Means.add(weight, loss[byNewest]/unit, prior)
+			if who := l.s.Serves; e.Live && (who != byKept || e.Kept != nil) {
+				l.tally.add(weight, loss[who]/unit, prior)
+			}
+			if e.Live && l.s.Serves != byConstant && (l.s.Serves != byKept || e.Kept != nil) {
+				l.addRecent(weight, loss[l.s.Serves]/unit, prior)
+			}
+		}
+		if who := l.s.Serves; len(l.s.Challengers) > 0 && (who != byKept || e.Kept != nil) {
+			l.addChallengerRow(e, i, loss[who], loss[byConstant], unit, nats)
+		}
+		l.addRowLosses(loss, weight, unit, e)
+	}
+	l.passOver(e, n)
+	l.decideChallengers()
+	return nil
+}
+
+// weightOf returns the weight of a row, which is 1 if weights is nil.
+func weightOf(weights []float32, row int) float64 {
+	if weights == nil {
+		return 1
+	}
+	return float64(weights[row])
+}
+
+// inNats converts a row's loss to nats. The result is at most maxExcess above prior, the baseline's loss.
+func inNats(loss float32, prior, unit float64) float64 {
+	if x := float64(loss); finite(x) {
+		return min(unit*x, unit*prior+maxExcess)
+	}
+	return unit*prior + maxExcess
+}
+
+// takeoverThreshold returns the summed excess loss of the champion at which the given predictor replaces it. If a version serves,
+// the sum must exceed its own earlier peak, because a sum that chance has produced on this stream before is no
+// evidence. A version with live updates gets a higher limit: it learns from the rows that count against it, and has
+// usually recovered before a replacement could help.
+func (l *Line) takeoverThreshold(a int) float64 {
+	s := &l.s
+	record := min(mostLimit, l.leastLimit+s.Record[a])
+	least := l.leastLimit
+	if s.Updated && s.Serves == byNewest {
+		least = max(least, updatedLimit)
+	}
+	switch {
+	case s.Serves == byConstant:
+		return l.leastLimit + debtShare*s.Debt
+	case a == byConstant && s.Means.Rows < youngRows:
+		return least
+	}
+	return max(least, record)
+}
+
+// minJudged returns the number of rows that must be scored before a version serves.
+func (l *Line) minJudged() int64 {
+	if l.cfg.Gate.MinExamples > defaultRows {
+		return l.cfg.Gate.MinExamples
+	}
+	return leastJudged
+}
+
+// addRowLosses adds a row's losses, in nats, to the sums that compare the champion with each alternative. If a sum reaches its
+// threshold, that alternative takes over. unit is the factor that converted the losses to nats.
+func (l *Line) addRowLosses(loss [numPredictors]float64, weight, unit float64, e *Answered) {
+	s := &l.s
+	s.Judged++
+
+	compared := e.Kept != nil
+	if !e.Live {
+		s.Whole[byConstant] += loss[byConstant] - loss[byNewest]
+		s.Parts.Open += loss[byConstant] - loss[byNewest]
+		if compared {
+			s.Whole[byKept] += loss[byKept] - loss[byNewest]
+		}
+	}
+	if s.Serves == byKept && !compared { // skip the row, because the serving anchor was trained on it
+		return
+	}
+	if e.Live {
+		s.Debt = max(0, s.Debt+loss[s.Serves]-loss[byConstant])
+	}
+
+	next, most := s.Serves, 0.0
+	for a := range loss {
+		if a == s.Serves || a == byKept && !compared || a == byNewest && s.History.versionLacksBackfill(e.By) {
+			continue
+		}
+		l.addExcessLoss(a, &loss, weight, unit)
+		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.takeoverThreshold(a) && s.Judged >= l.minJudged() && !s.isVetoedByDelayedLoss(a) && !l.awaitsInputs(a) {
+			next, most = a, lost.Sum
+		}
+	}
+
+	if next != s.Serves && !s.ByHand {
+		was, evidence := l.servingVersion(), l.takeoverCheck(next)
+		l.switchChampion(next)
+		if e.Live {
+			l.emitTakeover(was, evidence)
+		} else {
+			l.pending = &evidence
+		}
+	}
+	if s.Serves != byNewest || !e.Live || !s.Caught {
+		return
+	}
+	if s.Kept == 0 {
+		l.setAnchor(e.By)
+	} else if compared {
+		s.Saved.Add(loss[byKept] - loss[byNewest])
+		if s.Saved.Owed() >= l.leastLimit {
+			l.setAnchor(e.By)
+		}
+	}
+}
+
+// addExcessLoss adds one row to the CUSUM of the champion's excess loss over the given predictor.
+func (l *Line) addExcessLoss(a int, loss *[numPredictors]float64, weight, unit float64) {
+	s := &l.s
+	excess := loss[s.Serves] - loss[a]
+	// Two versions of a converged model are about equal. Without slack, the sum of their loss differences would be a
+	// random walk, which eventually reaches any threshold.
+	switch slack := slackShare * loss[byKept]; {
+	case s.Outside:
+	case s.Serves == byNewest && a == byKept:
+		excess -= slack
+	case s.Serves == byKept && a == byNewest:
+		excess += slack
+	}
+	lost := &s.Lost[a]
+	lost.Add(excess)
+	if lost.Sum == 0 {
+		s.Stretch[a] = meanLossesSinceReset{}
+	} else if unit > 0 {
+		s.Stretch[a].add(weight, loss[s.Serves]/unit, loss[a]/unit)
+	}
+	switch {
+	case s.Serves == byConstant:
+	case lost.Sum == 0:
+		s.Record[a] = max(s.Record[a], s.High[a])
+	default:
+		s.High[a] = max(s.High[a], lost.Sum)
+	}
+}
+
+// setAnchor makes a version the anchor. Version 0 removes the anchor.
+func (l *Line) setAnchor(version int64) {
+	s := &l.s
+	if version != s.Kept {
+		s.Figures.Kept = newestRows{}
+	}
+	s.Kept, s.Outside, s.Saved = version, false, Account{}
+	s.clearLost(byKept)
+	l.dropUnusedCuts()
+}
+
+// switchChampion makes a predictor the champion and restarts the sums of excess loss. Each rollback to the anchor needs a larger
+// sum than the previous one, because the sums' peaks are remembered. A withdrawal in favour of the baseline clears
+// these peaks, because it shows that the stream has changed.
+func (l *Line) switchChampion(who int) {
+	s := &l.s
+	switch who {
+	case byConstant:
+		s.Record = [numPredictors]float64{}
+	case byKept:
+		s.Record[byKept] = max(s.Record[byKept], s.High[byKept])
+	case byNewest:
+		s.Record[byNewest], s.History = 0, backfillState{}
+	}
+	for a := range numPredictors {
+		s.clearLost(a)
+	}
+	s.Held = 0
+	s.Serves, s.High, s.Means = who, s.Record, lossVersusBaseline{}
+	l.now, l.past = lossVersusBaseline{}, lossVersusBaseline{}
+}
+
+// addRecent adds a row to the champion's recent loss.
+func (l *Line) addRecent(weight, own, constant float64) {
+	if l.now.Rows >= watchRows {
+		l.past, l.now = l.now, lossVersusBaseline{}
+	}
+	l.now.add(weight, own, constant)
+}
+
+// Live implements Rule.
+func (l *Line) Live() (Reign, bool) {
+	m := l.now
+	if m.Rows < minReportRows {
+		m = l.past
+	}
+	version := l.servingVersion()
+	return Reign{Version: version, Rows: m.Rows, Loss: m.Newest, Constant: m.Constant}, m.Rows >= minReportRows && version != 0
+}

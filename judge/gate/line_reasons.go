@@ -1,0 +1,175 @@
+package gate
+
+import (
+	"fmt"
+
+	"github.com/tidemill/tidemill"
+)
+
+// This file builds the reasons and evidence texts of a Line's decisions.
+
+// Names of a Line's checks.
+const (
+	CheckLine        = "line"           // the job's earlier versions beat the constant baseline
+	CheckPredecessor = "vs_predecessor" // the version is not far behind its predecessor on the newest rows
+	CheckServed      = "vs_served"      // an import or a rival job's version is better than the champion
+)
+
+// lossSummary describes the losses of the job's versions and of the baseline since the last takeover.
+func (l *Line) lossSummary() string {
+	m := &l.s.Means
+	if m.Rows == 0 {
+		return "no new rows have arrived yet"
+	}
+	u := l.cfg.unit()
+	return fmt.Sprintf("%s %.4g over %s rows, each scored before the job trained on it%s; the baseline's constant prediction had %.4g",
+		u.Mean(), u.ConvertLoss(m.Newest), formatThousands(m.Rows), l.delayNote(), u.ConvertLoss(m.Constant))
+}
+
+// delayNote returns a clause that marks a loss as measured without the job's label delay, or "" if the job has none.
+func (l *Line) delayNote() string {
+	if l.cfg.Delay.IsZero() {
+		return ""
+	}
+	return ", without the label delay"
+}
+
+// routineReason returns the reason for a version that serves because its predecessors have passed the gate.
+func (l *Line) routineReason() string {
+	return "the job has passed the gate: " + l.lossSummary()
+}
+
+// takeoverCheck returns the evidence for replacing the champion by the given predictor: the number of rows on which the
+// champion fell behind, and the losses on them. It is called before the takeover.
+func (l *Line) takeoverCheck(next int) tidemill.Check {
+	s := &l.s
+	r, lead, limit := s.Stretch[next], s.Lost[next].Owed(), l.takeoverThreshold(next)
+	champion, other := l.predictorName(s.Serves), l.predictorName(next)
+	c := tidemill.Check{Status: Passed, Values: map[string]float64{"rows": float64(r.Rows), "nats": lead, "nats_needed": limit}}
+	detail := func(first, verb, second string, loss, against float64) string {
+		return fmt.Sprintf("over the last %s rows %s %s %s: %s, a total difference of %.1f nats (threshold %.1f)", formatThousands(r.Rows), first, verb, second, l.describeLosses(loss, against), lead, limit)
+	}
+	switch next {
+	case byConstant:
+		c.Name, c.Status, c.Values["loss"], c.Values["constant_loss"] = CheckPrior, Failed, r.Served, r.Other
+		c.Detail = detail(champion, "did worse than", other, r.Served, r.Other) + ". The baseline serves until the newest versions do better"
+	case byKept:
+		c.Name, c.Values["loss"], c.Values["served_loss"] = "vs_newest", r.Other, r.Served
+		c.Detail = detail(champion, "did worse than", other, r.Served, r.Other) + ". That version serves until the newest versions catch up"
+	default:
+		verb, against := "did better than", "constant_loss"
+		if s.Serves == byKept {
+			against = "served_loss"
+			if !s.Outside {
+				verb = fmt.Sprintf("were at most %g %% worse than", 100*slackShare)
+			}
+		}
+		c.Name, c.Values["loss"], c.Values[against] = CheckLine, r.Other, r.Served
+		c.Detail = detail(other, verb, champion, r.Other, r.Served) + ". Each row was scored before the job trained on it"
+		if !l.cfg.Delay.IsZero() {
+			c.Detail += ", but without the label delay"
+		}
+	}
+	return c
+}
+
+// describeLosses describes two mean losses.
+func (l *Line) describeLosses(loss, other float64) string {
+	u := l.cfg.unit()
+	return fmt.Sprintf("%s %.4g against %.4g", u.Mean(), u.ConvertLoss(loss), u.ConvertLoss(other))
+}
+
+// predictorName returns the name of a predictor, for messages.
+func (l *Line) predictorName(who int) string {
+	return [numPredictors]string{"the constant baseline", "version " + formatThousands(l.s.Kept), "the newest versions"}[who]
+}
+
+// wholeCheck returns the evidence that the job's versions won in total over the initial backlog (see judgeWhole).
+func (l *Line) wholeCheck(lead float64, withoutWorst bool, p backlogLeads) tidemill.Check {
+	than := l.predictorName(byConstant)
+	if l.s.Serves == byKept {
+		than += " and " + l.predictorName(byKept)
+	}
+	detail := fmt.Sprintf("over %s rows, each scored before the job trained on it, the job's versions did better than %s by a total of %.1f nats (threshold %.1f)",
+		formatThousands(l.s.Judged), than, lead, l.leastLimit)
+	if withoutWorst {
+		detail += fmt.Sprintf(". %d of %d versions beat the baseline; the total leaves out the worst %d, which trailed it by %.1f nats", p.Won, p.Won+p.Lost, min(p.Lost, len(p.Worst)), -p.Worst[0]-p.Worst[1])
+	}
+	return tidemill.Check{Name: CheckLine, Status: Passed, Detail: detail, Values: map[string]float64{"rows": float64(l.s.Judged), "nats": lead, "nats_needed": l.leastLimit}}
+}
+
+// frozenCheck returns the evidence that the versions of a job with label.delay: forever beat the baseline (see
+// judgeFrozen).
+func (l *Line) frozenCheck(lead float64, m lossVersusBaseline) tidemill.Check {
+	return tidemill.Check{
+		Name: CheckLine, Status: Passed,
+		Detail: fmt.Sprintf("over the last %s scored rows, the job's versions did better than a constant baseline computed from the same training rows: %s, a total difference of %.1f nats (threshold %.1f)",
+			formatThousands(m.Rows), l.describeLosses(m.Newest, m.Constant), lead, l.leastLimit),
+		Values: map[string]float64{"rows": float64(m.Rows), "nats": lead, "nats_needed": l.leastLimit, "loss": m.Newest, "constant_loss": m.Constant},
+	}
+}
+
+// waitReason returns the reason why the newest version does not serve.
+func (l *Line) waitReason() string {
+	s := &l.s
+	switch {
+	case s.ByHand:
+		return fmt.Sprintf("version %d serves because an operator chose it; `tidemill promote %s --newest` returns to the newest version", s.Kept, l.cfg.Model)
+	case s.Label.Stands:
+		return l.stuckReason()
+	case l.awaitsInputs(byNewest):
+		return lackReason(s.Lacks, l.cfg.Model+" --newest")
+	case s.isVetoedByDelayedLoss(byNewest):
+		return l.vetoReason()
+	case s.Serves == byKept && l.incomparable:
+		return fmt.Sprintf("the serving version %d predicts another label or reads other columns, so the two cannot be compared", s.Kept)
+	case s.Judged < l.minJudged():
+		return fmt.Sprintf("%s labelled rows have been scored, and %s are needed", formatThousands(s.Judged), formatThousands(l.minJudged()))
+	}
+	limit, than := l.takeoverThreshold(byNewest), l.predictorName(s.Serves)
+	if s.Serves == byKept {
+		than += ", which serves"
+	}
+	lead, rows := s.Lost[byNewest].Owed(), s.Stretch[byNewest].Rows
+	if lead < 1 {
+		return fmt.Sprintf("no evidence yet that the newest versions are better than %s (%s)", than, l.lossSummary())
+	}
+	why := fmt.Sprintf("over the last %s rows the newest versions have gained %.1f nats on %s; they need %.1f to serve", formatThousands(rows), lead, than, limit)
+	if lead < limit && rows >= l.minJudged() { // fewer rows say nothing about the rate
+		why += fmt.Sprintf(", which at this rate takes about %s more rows", formatThousands(roundUpTwoDigits(float64(rows)*(limit/lead-1))))
+	}
+	return why + " (" + l.lossSummary() + ")"
+}
+
+// trailingReason returns the reason for rejecting a version that trails its predecessor.
+func (l *Line) trailingReason(e *Offer) string {
+	u := l.cfg.unit()
+	return fmt.Sprintf("failed the sanity check on the newest %s rows (which it may have been trained on): its %s is %.4g, while version %d has %.4g and the baseline %.4g, and it trails by %.0f nats (limit %d). It is probably broken or was trained on bad data",
+		formatThousands(int64(len(e.Worse))), u.Mean(), u.ConvertLoss(e.Loss), l.s.Newest, u.ConvertLoss(e.Before), u.ConvertLoss(e.Baseline), recentExcessLoss(e.Worse), trailLimit)
+}
+
+// lineCheck returns the losses of the job's versions since the last takeover, as evidence.
+func (l *Line) lineCheck(status string) tidemill.Check {
+	m := &l.s.Means
+	c := tidemill.Check{Name: CheckLine, Status: status, Detail: l.lossSummary(), Values: map[string]float64{"rows": float64(m.Rows)}}
+	if m.Rows > 0 {
+		c.Values["loss"], c.Values["constant_loss"] = m.Newest, m.Constant
+	}
+	return c
+}
+
+// predecessorCheck returns the comparison of a version with its predecessor, as evidence. The text omits the losses,
+// because they may be on trained rows and so do not measure quality.
+func (l *Line) predecessorCheck(e *Offer, status string) tidemill.Check {
+	c := tidemill.Check{
+		Name: CheckPredecessor, Status: status, Values: map[string]float64{"rows": float64(len(e.Worse))},
+		Detail: fmt.Sprintf("sanity check on the newest %s rows (which it may have been trained on): it trails the previous version by %.1f nats (limit %d)",
+			formatThousands(int64(len(e.Worse))), max(0, recentExcessLoss(e.Worse)), trailLimit),
+	}
+	for name, x := range map[string]float64{"loss": e.Loss, "predecessor_loss": e.Before} {
+		if finite(x) { // evidence is stored as JSON, which cannot hold NaN or Inf
+			c.Values[name] = x
+		}
+	}
+	return c
+}

@@ -1,0 +1,132 @@
+package gate
+
+import (
+	"slices"
+
+	"github.com/tidemill/tidemill"
+)
+
+// This file computes a model's headline figure, tidemill.ServedLoss.
+
+const (
+	// The served loss covers the newest third of the scored stream, which leaves out a job's weak first versions. It
+	// covers at least minReportRows rows if that many exist, and at most about maxFigureRows.
+	figureShare   = 3
+	maxFigureRows = 50_000
+	// figureBlocks is the number of blocks into which the rows of the served loss are divided. Old rows are dropped a
+	// block at a time.
+	figureBlocks = 12
+)
+
+// servedLossState holds the losses from which a Line computes the served loss.
+type servedLossState struct {
+	Fresh   newestRows `json:"fresh,omitzero"`   // losses of the newest versions, each on the rows that followed it
+	Delayed newestRows `json:"delayed,omitzero"` // losses at the label delay
+	Kept    newestRows `json:"kept,omitzero"`    // losses of the anchor
+}
+
+// newestRows has the mean losses of a predictor and the baseline on the newest rows.
+type newestRows struct {
+	Span float64 `json:"span,omitempty"` // number of stream rows that the scored rows so far represent
+	// finished blocks, oldest first; never modified in place, because earlier states share the slice
+	Closed []lossesPart `json:"closed,omitempty"`
+	Open   lossesPart   `json:"open,omitzero"`
+}
+
+// lossesPart is a block of consecutive rows.
+type lossesPart struct {
+	lossVersusBaseline
+	Span float64 `json:"span,omitempty"`
+}
+
+// add adds a row that stands for stride rows of the stream.
+func (w *newestRows) add(weight, loss, constant, stride float64) {
+	w.Open.add(weight, loss, constant)
+	w.Span, w.Open.Span = w.Span+stride, w.Open.Span+stride
+	wanted := max(minReportRows, w.Span/figureShare)
+	if w.Open.Span*figureBlocks < wanted && w.Open.Rows*figureBlocks < maxFigureRows {
+		return
+	}
+	parts := slices.Concat(w.Closed, []lossesPart{w.Open})
+	first, rows, span := len(parts), int64(0), 0.0
+	for first > 0 && rows < maxFigureRows && (rows < minReportRows || span+parts[first-1].Span/2 < wanted) {
+		first--
+		rows, span = rows+parts[first].Rows, span+parts[first].Span
+	}
+	w.Closed, w.Open = parts[first:], lossesPart{}
+}
+
+func (w *newestRows) means() lossVersusBaseline {
+	m := w.Open.lossVersusBaseline
+	for _, p := range w.Closed {
+		m.Rows += p.Rows
+		m.Weight += p.Weight
+		m.Newest += p.Weight / m.Weight * (p.Newest - m.Newest)
+		m.Constant += p.Weight / m.Weight * (p.Constant - m.Constant)
+	}
+	return m
+}
+
+// servedRowLoss returns a row's loss as it counts in the served loss. It is not clipped, but a non-finite loss is replaced.
+func servedRowLoss(loss float32, prior, unit float64) float64 {
+	switch {
+	case finite(float64(loss)):
+		return float64(loss)
+	case unit > 0:
+		return prior + maxExcess/unit
+	}
+	return prior
+}
+
+// addServedLoss adds a row of e to the means from which the served loss is computed. For a job with a label delay it skips the
+// initial backlog, which arrives as a more even sample in Delayed events.
+func (l *Line) addServedLoss(e *Answered, row int, weight, prior, unit float64) {
+	f := &l.s.Figures
+	if e.Live || l.cfg.Delay.IsZero() {
+		f.Fresh.add(weight, servedRowLoss(e.Newest[row], prior, unit), prior, 1)
+	}
+	// With a label delay, clients get a version only one delay after its last training row. So skip the rows that an
+	// anchor from the model's own job would not have answered yet.
+	if s := &l.s; e.Kept != nil && (Lag(l.cfg.Delay) == 0 || s.Outside || s.Kept <= s.Delayed.By) {
+		f.Kept.add(weight, servedRowLoss(e.Kept[row], prior, unit), prior, 1)
+	}
+}
+
+// Served returns the model's served loss, or nil if no row has been scored. While the anchor serves but has too few
+// rows of its own, the line's loss is returned. The anchor's first rows would be biased, because it took over by doing
+// well on them.
+func (l *Line) Served() *tidemill.ServedLoss {
+	s := &l.s
+	out := &tidemill.ServedLoss{Version: l.servingVersion(), Of: tidemill.OfVersions, Delay: l.cfg.Delay.String(), AtDelay: Lag(l.cfg.Delay) == 0, Regression: l.cfg.Regression}
+	m, late, kept := s.Figures.Fresh.means(), s.Figures.Delayed.means(), s.Figures.Kept.means()
+	switch {
+	case s.Serves == byKept && (s.Outside || kept.Rows >= max(minReportRows, late.Rows/figureShare)):
+		m, out.Of, out.AtDelay = kept, tidemill.OfVersion, true
+	case late.Rows > 0 && late.Rows >= min(minReportRows, m.Rows):
+		m, out.AtDelay = late, true
+	}
+	if m.Rows == 0 {
+		return nil
+	}
+	out.Loss, out.Baseline, out.Rows = m.Newest, m.Constant, m.Rows
+	if s.Serves == byConstant {
+		out.Of, out.Loss, out.VersionsLoss = tidemill.OfConstant, m.Constant, m.Newest
+	}
+	return out
+}
+
+// Served returns the model's served loss, or nil if no version serves or the champion was not scored. The loss comes
+// from the champion's test until the champion has been monitored on enough later rows.
+func (b *Book) Served() *tidemill.ServedLoss {
+	r, watched := b.Live()
+	if proof := &b.monitor.proof; proof.weight > 0 && (!watched || r.Rows < min(watchRows, proof.rows) && b.monitor.past.Rows == 0) {
+		r = proof.championLosses(b.champion.Version)
+	}
+	if r.Version == 0 || !finite(r.Loss) || !finite(r.Constant) {
+		return nil
+	}
+	return &tidemill.ServedLoss{
+		Loss: r.Loss, Baseline: r.Constant, Rows: r.Rows, Version: r.Version, Of: tidemill.OfVersion, Delay: b.cfg.Delay.String(), AtDelay: Lag(b.cfg.Delay) == 0,
+		Regression: b.cfg.Regression,
+	}
+}

@@ -1,0 +1,195 @@
+package line
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	arrowrows "github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/judge/internal/rows"
+)
+
+// This file scores backlogs in hindsight. When many rows arrive at once, the version that was newest then is too old to
+// represent the job. The trainer makes versions within such a backlog (trainer/core/backlog.go). The rows wait for
+// these versions, and each row is scored by the newest one that was not trained on it.
+
+const (
+	// existingRows is the number of rows of the initial backlog that are scored after each version's cut.
+	existingRows = 1000
+	// While the job has trained fewer than youngRows rows, the scoring of untrained rows waits for the next version if
+	// their number exceeds both minWaiting and a quarter of the trained rows.
+	minWaiting = 20
+	youngRows  = 10_000
+	// minBacklog is the minimum number of untrained rows that count as a backlog once the job has trained youngRows.
+	minBacklog = 2500
+	// maxCaughtUp is the maximum number of rows between two versions that are scored when the judge catches up with a
+	// backlog.
+	maxCaughtUp = 20_000
+	// Rows wait for the next version for one snapshot interval, within these bounds. The rows of a young job wait for
+	// leastWait.
+	leastWait = 3 * time.Second
+	mostWait  = 30 * time.Second
+)
+
+// waitingRows is the state of rows that wait for the next version.
+type waitingRows struct {
+	batch *tidemill.Batch // the first waiting batch; nil if no rows wait
+	since time.Time       // when rows began to wait for the next version; zero if none have
+	// backlogEnd is the sum of the offsets at which the present backlog ends; 0 if there is none.
+	backlogEnd int64
+	passed     tidemill.Cut // catchUp has scored or skipped the rows before this cut
+	pace       int64        // number of rows between the last two versions
+	paceAt     time.Time    // when the last version arrived
+}
+
+// untrained returns the number of rows that lie before cut but not before trained.
+func untrained(cut, trained tidemill.Cut) (n int64) {
+	for p, next := range cut {
+		n += max(0, next-rows.OffsetAt(trained, p))
+	}
+	return n
+}
+
+// backlogWait returns how long rows of a backlog wait for the next version.
+func (p *Policy) backlogWait() time.Duration {
+	return min(mostWait, max(leastWait, p.rows.Spec.Train.Snapshot.Time))
+}
+
+// usualRows returns how many rows the job normally trains between two versions.
+func (p *Policy) usualRows() int64 {
+	every := p.rows.Spec.Train.Snapshot
+	if every.Rows == 0 && time.Since(p.hold.paceAt) < 2*max(leastWait, every.Time) {
+		return p.hold.pace
+	}
+	return every.Rows
+}
+
+// mustWait reports whether a batch has to wait for the next version.
+func (p *Policy) mustWait(ctx context.Context, b *tidemill.Batch) (bool, error) {
+	r, h, cut := p.rows, &p.hold, p.heads[len(p.heads)-1].cut
+	if r.End != nil || r.Spec.Gate.Every > 0 || b.Range.Next <= rows.OffsetAt(cut, b.Partition) {
+		return false, nil
+	}
+	wait := p.backlogWait()
+	if h.backlogEnd == 0 {
+		trained, read := cut.Max(p.cfg.Relay.TrainedCut()), r.Pad(p.line.Counted())
+		read[b.Partition] = max(read[b.Partition], b.Range.Next)
+		ahead, known := untrained(read, trained), trained.Rows()-tidemill.Cut(r.Spec.Stream.Offsets).Rows()
+		switch {
+		case known < youngRows && ahead > max(minWaiting, known/4):
+			wait = leastWait
+		case ahead > max(minBacklog, 2*p.usualRows()) && p.line.Caught() && p.cfg.Running != "":
+			end, err := r.TopicEnd(ctx)
+			if err != nil {
+				return false, err
+			}
+			h.backlogEnd = end.Rows()
+		default:
+			return false, nil
+		}
+	}
+	if h.since.IsZero() {
+		h.since = time.Now()
+	}
+	return time.Since(h.since) < wait, nil
+}
+
+// scoreWaitingBatch scores the batch that was waiting for the next version, unless it has to wait longer.
+func (p *Policy) scoreWaitingBatch(ctx context.Context) error {
+	b := p.hold.batch
+	if b == nil {
+		return nil
+	}
+	if wait, err := p.mustWait(ctx, b); wait || err != nil {
+		return err
+	}
+	p.hold.batch = nil
+	return p.countLive(ctx, *b)
+}
+
+// countExisting scores rows of the initial backlog: at most existingRows between a version's cut and the next
+// version's.
+func (p *Policy) countExisting(ctx context.Context, by gate.Serving, next tidemill.Cut) error {
+	if by.Cut == nil {
+		return nil
+	}
+	ranges := make([]tidemill.Range, p.rows.Parts)
+	for i := range ranges {
+		// Rows that arrived after the first version count as they are read.
+		ranges[i] = tidemill.Range{First: by.Cut[i], Next: min(next[i], by.Cut[i]+int64(max(1, existingRows/len(ranges))), rows.OffsetAt(p.line.Began(), i))}
+	}
+	if err := p.read(ctx, ranges, func(b tidemill.Batch) error {
+		return p.scoreAndFeedGate(ctx, b, scoringVersion{version: by.Version}, false)
+	}); err != nil {
+		return err
+	}
+	end := p.rows.Pad(by.Cut)
+	for i, r := range ranges {
+		end[i] = max(end[i], r.Next)
+	}
+	return p.measureRuns(ctx, end)
+}
+
+// catchUp is called before the job's next version is offered. If the job or the judge is behind, it scores the
+// outstanding rows that this version was trained on, so that the gate gets the rows of all partitions roughly in
+// training order. It reports whether it skipped some rows.
+func (p *Policy) catchUp(ctx context.Context, next *gate.Offer) (skipped bool, err error) {
+	h, newest := &p.hold, p.heads[len(p.heads)-1]
+	h.pace, h.paceAt = untrained(next.Cut, newest.cut), time.Now()
+	if untrained(next.Ready, next.Cut) > max(minBacklog, h.pace) && p.rows.Spec.Gate.Every == 0 {
+		h.backlogEnd = max(h.backlogEnd, next.Ready.Rows())
+	}
+	behind := untrained(next.Cut, p.line.Counted())
+	// In a live topic, score even a few rows before the version is offered, because they may be old events.
+	if behind == 0 || h.batch == nil && h.backlogEnd == 0 && behind <= minBacklog && (p.rows.Present.Time == 0 || behind < p.leastHistory()) {
+		return false, nil
+	}
+	ranges := make([]tidemill.Range, p.rows.Parts)
+	for i := range ranges {
+		from := rows.OffsetAt(p.line.Counted(), i)
+		n := max(0, next.Cut[i]-from)
+		if behind > maxCaughtUp { // each partition contributes in proportion to its untrained rows
+			n = int64(float64(n) * maxCaughtUp / float64(behind))
+		}
+		ranges[i] = tidemill.Range{First: from, Next: from + n}
+	}
+	if err := p.read(ctx, ranges, func(b tidemill.Batch) error { return p.countLive(ctx, b) }); err != nil {
+		return false, err
+	}
+	for i := range ranges {
+		if from := rows.OffsetAt(p.line.Counted(), i); from < next.Cut[i] {
+			skipped = true
+			if err := p.apply(ctx, gate.Answered{Partition: i, Range: tidemill.Range{First: from, Next: next.Cut[i]}, By: newest.version, Live: true, Gap: true}); err != nil {
+				return true, err
+			}
+		}
+	}
+	h.passed = p.line.Counted().Clone()
+	return skipped, nil
+}
+
+// read passes the rows of one range per partition to f, which takes ownership of them.
+func (p *Policy) read(ctx context.Context, ranges []tidemill.Range, f func(tidemill.Batch) error) error {
+	if !p.rows.Readable() {
+		return nil
+	}
+	batches, err := p.rows.Read(ctx, ranges)
+	if err != nil {
+		rows.Release(batches)
+		return p.unlessTransient(ctx, err, "cannot read the rows before the next version, so they are not scored")
+	}
+	for i, b := range batches {
+		// The rows will be kept. Without a copy they would pin their whole message, which is fetched anew for each version.
+		if own, err := arrowrows.Copy(b.Rows, nil); err == nil {
+			b.Rows.Release()
+			b.Rows = own
+		}
+		if err := cmp.Or(f(b), p.rows.Yield(ctx)); err != nil {
+			rows.Release(batches[i+1:])
+			return err
+		}
+	}
+	return nil
+}

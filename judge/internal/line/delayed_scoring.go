@@ -1,0 +1,264 @@
+package line
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/judge/internal/rows"
+)
+
+// This file scores each row with a version that is about one label delay older than the row. The gate chooses these
+// versions, which are called marked versions.
+
+const (
+	// At most maxLoaded versions are loaded to score rows at the label delay. Two are needed, because rows near the
+	// switch from one to the next may arrive in any order. A version that was not used for idleRows rows is freed.
+	maxLoaded = 2
+	idleRows  = 20_000
+	// A version's time is taken from its last timeRows rows in each of at most timePartitions partitions.
+	timeRows       = 32
+	timePartitions = 4
+	// The initial backlog is sampled at a rate that would give sampleRows rows in total. The first part of the backlog,
+	// a fraction of earlyShare, does not count in the final served loss, and is sampled at a tenth of that rate.
+	sampleRows = 120_000
+	earlyShare = 0.55
+)
+
+// delayedScoring is the state of scoring at the label delay.
+type delayedScoring struct {
+	loaded []loadedMark // the versions loaded to score rows at the label delay; the most recently used is last
+	rows   int64        // number of rows scored so far
+	lost   []int64      // versions that should score rows at the label delay but cannot be read
+	// tenth is the version that scores backlog rows for which no version is a label delay older. It is replaced after
+	// each tenth of the backlog.
+	tenth gate.Serving
+	// The field newest is the last version whose event time was read, and time caches that event time.
+	newest, time int64
+}
+
+type loadedMark struct {
+	version int64
+	usedAt  int64 // number of rows that had been scored when the version was last used
+}
+
+// versions returns the versions that have to stay loaded.
+func (d *delayedScoring) versions() []int64 {
+	out := []int64{d.tenth.Version}
+	for _, m := range d.loaded {
+		out = append(out, m.version)
+	}
+	return out
+}
+
+// markedScorer returns the scorer of a marked version, and loads it if necessary. It returns nil if the version's files are lost.
+func (p *Policy) markedScorer(ctx context.Context, version int64) (*predict.Scorer, error) {
+	d := &p.delayed
+	if slices.Contains(d.lost, version) {
+		return nil, nil
+	}
+	d.loaded = slices.DeleteFunc(d.loaded, func(m loadedMark) bool { return m.version == version || d.rows-m.usedAt > idleRows })
+	d.loaded = append(d.loaded[max(0, len(d.loaded)+1-maxLoaded):], loadedMark{version, d.rows})
+	if s := p.models.Scorer(version); s != nil {
+		return s, nil
+	}
+	p.freeModels()
+	files, err := p.models.Read(ctx, version)
+	if err == nil {
+		err = p.models.Load(files)
+	} else if !retry.IsDataLoss(err) {
+		return nil, err
+	}
+	if err != nil {
+		p.cfg.Logger.Warn("a version cannot be read, so some rows are not scored at the label delay", "version", version, "err", err)
+		d.lost = append(d.lost[max(0, len(d.lost)-gate.MaxMarks):], version)
+	}
+	return p.models.Scorer(version), nil
+}
+
+// versionTime returns the event time of the newest rows that a version was trained on, or gate.NoTime. It reads them from the partitions
+// that have had the most rows since the previous version. The version's watermark is used only if the topic no longer has them.
+func (p *Policy) versionTime(ctx context.Context, v *tidemill.Version, cut tidemill.Cut) (int64, error) {
+	before := p.line.Newest().Cut
+	if cut.Rows() <= before.Rows() {
+		before = nil
+	}
+	gained := func(i int) int64 { return cut[i] - rows.OffsetAt(before, i) }
+	busiest := make([]int, len(cut))
+	for i := range busiest {
+		busiest[i] = i
+	}
+	slices.SortStableFunc(busiest, func(a, b int) int { return cmp.Compare(gained(b), gained(a)) })
+	ranges := make([]tidemill.Range, len(cut))
+	for _, i := range busiest[:min(len(busiest), timePartitions)] {
+		if 4*gained(i) >= gained(busiest[0]) {
+			ranges[i] = tidemill.Range{First: max(0, cut[i]-timeRows), Next: cut[i]}
+		}
+	}
+	times, err := p.rows.ReadTimes(ctx, ranges)
+	if err = p.unlessTransient(ctx, err, "the time of a version's last rows cannot be read"); err != nil {
+		return 0, err
+	}
+	if at := gate.VersionTime(times, p.cfg.Gate.Delay); at != gate.NoTime || v.Watermark == 0 {
+		return at, nil
+	}
+	return v.Watermark, nil
+}
+
+// scoreDelayed scores each usable row with the version that the gate has chosen (marked) as about one label delay
+// older. Rows without such a version are scored with the fallback version, unless that is 0. If the delay is counted in
+// rows, the callback position must return a row's position in the topic. e holds the fields that all resulting events
+// share.
+func (p *Policy) scoreDelayed(ctx context.Context, b tidemill.Batch, position func(offset int64) int64, e gate.Delayed, fallback int64) ([]gate.Delayed, error) {
+	n := int(b.Rows.NumRows())
+	var at []int64
+	if p.cfg.Gate.Delay.Time > 0 {
+		at = p.rows.Times(b)
+	} else {
+		for i := range n {
+			at = append(at, position(b.Offset(i)))
+		}
+	}
+	marked := make([]int64, n)
+	for i := range at {
+		marked[i] = p.line.Marked(b.Partition, b.Offset(i), at[i])
+	}
+	p.delayed.rows += int64(n)
+	var out []gate.Delayed
+	for _, version := range slices.Compact(slices.Sorted(slices.Values(marked))) {
+		var (
+			s   *predict.Scorer
+			err error
+		)
+		if e.By, e.Early = version, version == 0; e.Early {
+			e.By, s = fallback, p.models.Scorer(fallback)
+		} else if s, err = p.markedScorer(ctx, version); err != nil {
+			return nil, err
+		}
+		if s == nil {
+			continue
+		}
+		if err := p.lossesOf(s, rows.Select(b, func(i int) bool { return marked[i] == version }), &e); err != nil {
+			return nil, err
+		}
+		out = append(out, e)
+	}
+	return out, nil
+}
+
+// lossesOf fills in the losses of a version and of its baseline on a batch, and releases the batch.
+func (p *Policy) lossesOf(s *predict.Scorer, b tidemill.Batch, e *gate.Delayed) error {
+	defer b.Rows.Release()
+	labels, weights, err := p.rows.LabelsAndWeights(s, b.Rows)
+	if err != nil {
+		return err
+	}
+	baseline := p.rows.Baseline
+	if v := s.Model().Version(); len(v.Baseline) == max(1, len(p.rows.Spec.Label.Classes)) {
+		baseline = predict.NewConstant(&p.rows.Spec, v.Baseline, float64(v.Examples))
+	}
+	e.Weights = weights
+	if len(weights) == 0 {
+		e.Weights = nil
+	}
+	e.Prior = baseline.Losses(labels, weights, len(labels))
+	e.Loss, err = p.rows.Losses(s, b.Rows)
+	return err
+}
+
+// scoreLiveDelayed scores newly arrived rows at the label delay. The gate must not have counted these rows yet.
+func (p *Policy) scoreLiveDelayed(ctx context.Context, b tidemill.Batch) ([]gate.Delayed, error) {
+	if len(p.line.Marks()) == 0 {
+		return nil, nil
+	}
+	counted := p.line.Counted()
+	others := counted.Rows() - rows.OffsetAt(counted, b.Partition)
+	return p.scoreDelayed(ctx, b, func(offset int64) int64 { return others + offset }, gate.Delayed{Live: true}, 0)
+}
+
+// applyDelayed passes events to the gate.
+func (p *Policy) applyDelayed(ctx context.Context, events []gate.Delayed) error {
+	for _, e := range events {
+		if err := p.apply(ctx, e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sampleExisting scores a sample of the initial backlog between a version's cut and the next version's. The sample is
+// spread over all these rows, or over those that are close enough to the cut for the delay.
+func (p *Policy) sampleExisting(ctx context.Context, by gate.Serving, next *gate.Offer) error {
+	d, delay, began := &p.delayed, p.cfg.Gate.Delay, p.line.Began()
+	if delay.IsZero() || by.Cut == nil || !p.rows.Readable() {
+		return nil
+	}
+	first, end := tidemill.Cut(p.rows.Spec.Stream.Offsets).Rows(), began.Rows()
+	if stop := p.rows.Spec.Train.End; stop != nil {
+		end = min(end, stop.Rows())
+	}
+	all := float64(end - first)
+	// accept a step of a little less than a tenth of the backlog, because versions are made only at the ends of batches
+	if d.tenth.Version == 0 || float64(by.Cut.Rows()-d.tenth.Cut.Rows()) >= 0.08*all {
+		d.tenth = by
+	}
+	ranges, span := make([]tidemill.Range, p.rows.Parts), int64(0)
+	for i := range ranges {
+		ranges[i] = tidemill.Range{First: by.Cut[i], Next: max(by.Cut[i], min(next.Cut[i], rows.OffsetAt(began, i)))}
+		span += ranges[i].Next - ranges[i].First
+	}
+	if span == 0 {
+		return nil
+	}
+	gap := float64(span)
+	if delay.Time > 0 {
+		gap = 0
+		if d.newest == by.Version && d.time != gate.NoTime && next.Time != gate.NoTime {
+			gap = float64(next.Time) - float64(d.time)
+		}
+	}
+	near := float64(gate.Scored(delay, span, gap)) / float64(span)
+	rate := sampleRows / (near * all)
+	if float64(by.Cut.Rows()-first) < earlyShare*all {
+		rate /= 10
+	}
+	rate = min(1, rate)
+	whole := slices.Clone(ranges)
+	for i, r := range whole {
+		ranges[i].Next = r.First + int64(math.Ceil(near*float64(r.Next-r.First)))
+	}
+	var failed error // holds a scoring error, to tell it apart from a read error
+	err := p.rows.Scan(ctx, ranges, func(b tidemill.Batch) error {
+		defer b.Rows.Release()
+		sample := p.rows.Usable(rows.Sample(b, rate))
+		defer sample.Rows.Release()
+		r, fallback := whole[b.Partition], d.tenth.Version
+		if s := p.line.Served(); s != nil && s.AtDelay && !delay.Forever {
+			fallback = 0
+		}
+		position := func(offset int64) int64 {
+			return by.Cut.Rows() + int64(float64(offset-r.First)*float64(span)/float64(r.Next-r.First))
+		}
+		var events []gate.Delayed
+		if events, failed = p.scoreDelayed(ctx, sample, position, gate.Delayed{Stride: 1 / (near * rate)}, fallback); failed == nil {
+			failed = p.applyDelayed(ctx, events)
+		}
+		return failed
+	})
+	return cmp.Or(failed, p.unlessTransient(ctx, err, "rows from before the job cannot be scored at the label delay"))
+}
+
+// unlessTransient returns err if a retry may succeed. It logs any other error with the message, and returns nil.
+func (p *Policy) unlessTransient(ctx context.Context, err error, message string) error {
+	if err == nil || errors.Is(err, tidemill.ErrUnavailable) || ctx.Err() != nil {
+		return err
+	}
+	p.cfg.Logger.Warn(message, "err", err)
+	return nil
+}

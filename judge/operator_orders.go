@@ -1,0 +1,253 @@
+package judge
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/judge/gate"
+)
+
+// Order is a promote or rollback by an operator.
+type Order struct {
+	Kind  string // gate.KindPromote or gate.KindRollback
+	Model string
+	// Version is the version that is to serve. In a rollback, 0 means the last good one. In a promote, 0 means the
+	// newest version, and returns control to the gate.
+	Version int64
+	By, Why string
+}
+
+// Hand carries out operators' orders. The champion record that it returns has been stored.
+type Hand interface {
+	ByHand(ctx context.Context, o Order) (tidemill.Champion, error)
+}
+
+// ByHand implements Hand. It forwards the order to the holder of the model's lease. If there is none, this process
+// acquires the lease. The model needs no job.
+func (j *Judge) ByHand(ctx context.Context, o Order) (tidemill.Champion, error) {
+	if err := snapshot.CheckName("model", o.Model); err != nil {
+		return tidemill.Champion{}, err
+	}
+	if o.Version != 0 {
+		if _, err := registry.ReadVersionRecord(ctx, j.cfg.Bucket, o.Model, o.Version); err != nil {
+			return tidemill.Champion{}, err
+		}
+	} else if o.Kind != gate.KindPromote { // fail at once if there is none; the model's judge chooses again
+		if _, err := j.lastGood(ctx, o.Model); err != nil {
+			return tidemill.Champion{}, err
+		}
+	}
+	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: time.Second / 2}); ; wait.Wait(ctx) {
+		rec, err := j.tryOrder(ctx, o)
+		if err == nil || ctx.Err() != nil || !errors.Is(err, tidemill.ErrNotReady) && !errors.Is(err, tidemill.ErrUnavailable) {
+			return rec, err
+		}
+		// The previous judge has just released the model, or its lease has yet to expire.
+	}
+}
+
+// tryOrder makes one attempt to carry out an operator's promote or rollback. Judge.ByHand retries it.
+func (j *Judge) tryOrder(ctx context.Context, o Order) (tidemill.Champion, error) {
+	none := tidemill.Champion{}
+	late := func() error {
+		return fmt.Errorf("%s of %s: %w: %w", o.Kind, o.Model, tidemill.ErrUnavailable, ctx.Err())
+	}
+	s, err := jobrecord.JudgeState(ctx, j.cfg.Sessions, o.Model)
+	if err != nil {
+		return none, err
+	}
+	if s != nil && s.Judge.ID != j.cfg.Member.ID {
+		if j.cfg.Peer == nil {
+			return none, fmt.Errorf("model %s is judged by %s: %w", o.Model, s.Judge.ID, tidemill.ErrNotReady)
+		}
+		peer, err := j.cfg.Peer(ctx, s.Judge)
+		if err != nil {
+			return none, err
+		}
+		return peer.ByHand(ctx, o)
+	}
+	type answer struct {
+		rec tidemill.Champion
+		err error
+	}
+	done := make(chan answer, 1)
+	abandoned := ctx.Err
+	a := runRequest{o.Model, task{
+		do: func(ctx context.Context, r *run) error {
+			if abandoned() != nil { // the caller gave up while the order waited for its turn
+				return nil
+			}
+			rec, err := r.byHand(ctx, o)
+			done <- answer{rec, err}
+			if errors.Is(err, tidemill.ErrFenced) {
+				return err // another judge has written a champion record, so the run restarts
+			}
+			return nil
+		},
+		drop: func() {
+			done <- answer{err: fmt.Errorf("another process has taken over the judging of model %s: %w", o.Model, tidemill.ErrNotReady)}
+		},
+	}}
+	if !j.deliverToRun(a) {
+		select {
+		case j.requests <- a:
+		case <-ctx.Done():
+			return none, late()
+		}
+	}
+	select {
+	case a := <-done:
+		return a.rec, a.err
+	case <-ctx.Done():
+		return none, late()
+	}
+}
+
+// byHand carries out an operator's promote or rollback, and returns the new champion record.
+func (r *run) byHand(ctx context.Context, o Order) (tidemill.Champion, error) {
+	if o.Version == 0 && o.Kind == gate.KindPromote {
+		return r.endOperatorChoice(ctx, o)
+	}
+	if o.Version == 0 {
+		var err error
+		if o.Version, err = r.j.lastGood(ctx, r.model); err != nil {
+			return tidemill.Champion{}, err
+		}
+	}
+	cut, mech, err := r.prepareUntestedVersion(ctx, o.Version, o.By)
+	if err != nil {
+		return tidemill.Champion{}, err
+	}
+	outs, err := r.policy.Step(ctx, gate.ByHand{Version: o.Version, Cut: cut, Kind: o.Kind, By: o.By, Why: o.Why, Mechanics: mech})
+	if err != nil {
+		return tidemill.Champion{}, err
+	}
+	for _, out := range outs {
+		if out.Champion != nil {
+			return *out.Champion, nil
+		}
+		if out.Decision.Version == o.Version {
+			return tidemill.Champion{}, tidemill.Invalid("version %d was not made champion: %s", "", o.Version, out.Decision.Reason)
+		}
+	}
+	return tidemill.Champion{}, tidemill.Invalid("version %d was not made champion", "", o.Version)
+}
+
+// endOperatorChoice ends an operator's choice of champion. The job's newest version serves, and the gate decides again.
+func (r *run) endOperatorChoice(ctx context.Context, o Order) (tidemill.Champion, error) {
+	if !r.rows.Spec.HasLabel() {
+		numbers, err := registry.ListVersions(ctx, r.j.cfg.Bucket, r.model)
+		if err != nil || len(numbers) == 0 {
+			return tidemill.Champion{}, cmp.Or(err, tidemill.Invalid("model %s has no version", "", r.model))
+		}
+		// With the gate as its author, the record is not a manual choice.
+		why := fmt.Sprintf("%s (%s lets the newest version serve again)", o.Why, o.By)
+		return r.byHand(ctx, Order{Kind: o.Kind, Model: o.Model, Version: slices.Max(numbers), By: registry.ChampionGate, Why: why})
+	}
+	outs, err := r.policy.Step(ctx, gate.Release{By: o.By, Why: o.Why})
+	if err != nil {
+		return tidemill.Champion{}, err
+	}
+	return *outs[len(outs)-1].Champion, nil
+}
+
+// prepareUntestedVersion prepares a version to serve without a test. It protects the version from retention on behalf of the user by,
+// loads and checks it, and returns its cut in the evaluation topic.
+func (r *run) prepareUntestedVersion(ctx context.Context, version int64, by string) (tidemill.Cut, gate.Mechanics, error) {
+	b := r.j.cfg.Bucket
+	if err := registry.HoldVersion(ctx, b, r.model, version, by, time.Now()); err != nil {
+		return nil, gate.Mechanics{}, err
+	}
+	files, err := r.j.readVerified(ctx, r.model, version)
+	if err != nil {
+		return nil, gate.Mechanics{}, err
+	}
+	return r.rows.CutOf(&files.Version, &files.Spec), r.models.Admit(files), nil
+}
+
+// readVerified reads a version, and verifies all its files, including those whose tables are in memory already.
+func (j *Judge) readVerified(ctx context.Context, model string, version int64) (*snapshot.VersionFiles, error) {
+	if err := snapshot.CheckVersion(ctx, j.cfg.Bucket, model, version); err != nil {
+		return nil, err
+	}
+	return j.cfg.Tables.Read(ctx, j.cfg.Bucket, model, version)
+}
+
+// lastGood returns the most recent former champion that was not replaced as bad, and whose files are intact.
+func (j *Judge) lastGood(ctx context.Context, model string) (int64, error) {
+	chain, err := registry.ChampionChain(j.cfg.Bucket, model)
+	if err != nil {
+		return 0, err
+	}
+	numbers, err := chain.List(ctx, 0)
+	if err != nil {
+		return 0, err
+	}
+	var (
+		search goodSearch
+		damage error
+	)
+	for _, n := range slices.Backward(numbers) {
+		c, err := registry.ReadChampion(ctx, chain, n)
+		if err != nil && !retry.IsDataLoss(err) {
+			return 0, err
+		}
+		if !search.isNewGoodVersion(&c) {
+			continue
+		}
+		if err = snapshot.CheckVersion(ctx, j.cfg.Bucket, model, c.Version); err == nil {
+			return c.Version, nil
+		}
+		if !retry.IsDataLoss(err) {
+			return 0, err
+		}
+		damage = cmp.Or(damage, err)
+	}
+	switch {
+	case damage != nil:
+		return 0, fmt.Errorf("model %q has no earlier champion that is intact: %w", model, damage)
+	case search.bad > 0:
+		return 0, fmt.Errorf("model %q has no earlier champion to roll back to, apart from %d that were replaced as bad; to serve one anyway, give its number: %w", model, search.bad, tidemill.ErrNotFound)
+	}
+	return 0, fmt.Errorf("model %q has no earlier champion to roll back to: %w", model, tidemill.ErrNotFound)
+}
+
+// goodSearch goes through a model's champion records, newest first.
+type goodSearch struct {
+	seen     map[int64]bool
+	returned bool  // the last record went back to an earlier version
+	ceiling  int64 // the lowest version that a record went back to; 0 if none did
+	bad      int   // number of versions that were passed over as bad
+}
+
+// isNewGoodVersion reports whether a record names a good version that does not serve now, and that no later record has named.
+//
+// A version is bad if it was withdrawn, or if a rollback has replaced it. A rollback also counts against all versions
+// after the one that it returned to, because it is not known when the damage began.
+func (s *goodSearch) isNewGoodVersion(c *tidemill.Champion) bool {
+	if c.Version == 0 { // a fence, or a damaged record
+		return false
+	}
+	known := s.seen == nil || s.seen[c.Version] // the first record names the serving version
+	bad := s.returned || c.Kind == gate.KindWithdraw || s.ceiling > 0 && c.Version > s.ceiling
+	if s.seen == nil {
+		s.seen = map[int64]bool{}
+	}
+	s.seen[c.Version], s.returned = true, c.Kind == gate.KindRollback || c.Frozen
+	if s.returned && (s.ceiling == 0 || c.Version < s.ceiling) {
+		s.ceiling = c.Version
+	}
+	if bad && !known {
+		s.bad++
+	}
+	return !bad && !known
+}

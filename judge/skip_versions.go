@@ -1,0 +1,98 @@
+package judge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/judge/gate"
+)
+
+// This file lets a judge that is behind skip to the newest version.
+
+const (
+	// The judge is behind if more than mostWaiting versions wait, or if several do and would take longer than longestWait.
+	mostWaiting = 16
+	longestWait = 10 * time.Second
+	// reportSkipsFor is how long skipped versions are reported.
+	reportSkipsFor = time.Minute
+)
+
+// versionBacklog tracks the versions that wait for a run.
+type versionBacklog struct {
+	cost     time.Duration // time that the last version took
+	skipping bool          // versions are skipped up to the newest one
+	skipped  int           // number of versions that were skipped recently
+	at       time.Time     // when the last one was skipped
+}
+
+// shouldSkip reports whether to skip the first of a number of waiting versions.
+func (b *versionBacklog) shouldSkip(waiting int) bool {
+	b.skipping = waiting > 1 && (b.skipping || waiting > mostWaiting || time.Duration(waiting)*b.cost > longestWait)
+	return b.skipping
+}
+
+// countSkipped counts a skipped version.
+func (b *versionBacklog) countSkipped(now time.Time) {
+	if now.Sub(b.at) > reportSkipsFor {
+		b.skipped = 0
+	}
+	b.skipped, b.at = b.skipped+1, now
+}
+
+// describe returns a sentence about the versions that were skipped recently, or "".
+func (b *versionBacklog) describe(now time.Time) string {
+	if b.skipped == 0 || now.Sub(b.at) > reportSkipsFor {
+		return ""
+	}
+	return fmt.Sprintf("the judge is behind, and has skipped %d versions in favour of newer ones; the last one that it judged took %v", b.skipped, b.cost.Round(time.Millisecond))
+}
+
+// takeUp carries out the operators' orders, and then offers or skips a version. waiting counts that version and the newer
+// ones.
+func (r *run) takeUp(ctx context.Context, n int64, waiting int, offer func(context.Context, int64) error) error {
+	if err := r.runQueuedOrders(ctx); err != nil {
+		return err
+	}
+	if r.backlog.shouldSkip(waiting) {
+		if skipped, err := r.skip(ctx, n, waiting); skipped || err != nil {
+			return err
+		}
+	}
+	began := time.Now()
+	r.offering = true
+	defer func() { r.offering, r.backlog.cost = false, time.Since(began) }()
+	return offer(ctx, n)
+}
+
+// skip supersedes a version without reading it, and reports whether it did. It keeps the versions that the job makes in
+// its initial backlog for the gate to score, and those that have a decision or come from elsewhere.
+func (r *run) skip(ctx context.Context, n int64, waiting int) (bool, error) {
+	if g := &r.rows.Spec.Gate; !g.Lined() && g.Mode != tidemill.GateOff { // such a gate limits its candidates itself
+		return false, nil
+	}
+	b := r.j.cfg.Bucket
+	v, err := registry.ReadVersionRecord(ctx, b, r.model, n)
+	if err != nil || v.Outside() || v.Lineage != r.job.lineage || slices.Contains(r.job.proofs, v.Cut.Rows()) {
+		return false, ctx.Err() // offering the version reports any other error
+	}
+	next, err := registry.ReadVersionRecord(ctx, b, r.model, n+1)
+	if err != nil || next.Outside() || next.Lineage != v.Lineage {
+		return false, ctx.Err()
+	}
+	if _, err := registry.ReadDecision(ctx, b, r.model, n); !errors.Is(err, tidemill.ErrNotFound) {
+		return false, ctx.Err()
+	}
+	r.backlog.countSkipped(time.Now())
+	r.report.amend(func(s *wire.JudgeStatus) { s.Behind = r.backlog.describe(time.Now()) })
+	d := tidemill.Decision{
+		Model: r.model, Version: n, Decision: tidemill.Superseded, By: "gate",
+		Reason: fmt.Sprintf("skipped, because the judge was behind: %d newer versions were waiting", waiting-1),
+	}
+	return true, r.records.Store(ctx, r.policy.Rule(), []gate.Outcome{{Decision: d, Routine: true}}, r.rows.Baseline)
+}

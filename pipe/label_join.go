@@ -1,0 +1,403 @@
+package pipe
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/join"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/zone"
+)
+
+// A labelJoiner reads the label topic into a join.Join, which all source partitions of a pipe share. Rows wait in the
+// source topic until their labels are final.
+type labelJoiner struct {
+	l       *Labels
+	query   join.Query
+	name    string // name of the pipe
+	log     *slog.Logger
+	slack   int64
+	from    source.Topic // source topic, which holds the rows
+	topic   source.Topic // topic that holds the labels
+	offsets []int64      // the pipe's start offsets in the source topic
+	bounded bool
+	zone    *zone.Clock // zone of local times in both topics; nil means UTC
+
+	// These fields belong to the goroutine that calls run.
+	next   tidemill.Cut // the offsets of the next labels to read
+	begun  map[int]bool // source partitions for which the join has received the times of the first rows
+	reader *join.Reader
+	schema *arrow.Schema // the label topic's schema when the join reader was built
+
+	mu      sync.Mutex
+	join    *join.Join
+	seen    tidemill.Cut  // end of the source topic just before the labels were last read; later rows wait for the next poll
+	blocked map[int]bool  // source partitions whose rows are waiting for labels
+	changed chan struct{} // closed and replaced after each poll, to wake the waiting lanes
+}
+
+const (
+	settleEvery = time.Second
+	// historyRows is the number of earlier labels that a new process reads to estimate the rate of the label topic. The
+	// topic has to retain only retainedRows of them in each partition.
+	historyRows, retainedRows = 1 << 18, 256
+)
+
+func newLabelJoiner(rec *Record, from, topic source.Topic, log *slog.Logger) *labelJoiner {
+	l := rec.Reads.Labels
+	s := &labelJoiner{
+		l: l, query: rec.Reads.labelJoinQuery(), name: rec.Name, log: log, slack: rec.Reads.Time.MaxOutOfOrder.Milliseconds(), from: from, topic: topic,
+		offsets: rec.Reads.Stream.Offsets, bounded: rec.Reads.End != nil, begun: map[int]bool{}, blocked: map[int]bool{}, changed: make(chan struct{}),
+	}
+	if edition.LocalTimes.In(rec.Reads.Rules) {
+		s.zone, _ = zone.New(rec.Reads.Time.Zone) // submit has checked the zone
+	}
+	s.join = join.New(join.Config{Within: l.Within.Milliseconds(), Slack: s.slack, Silence: rec.labelSilence().Milliseconds(), Function: s.query.Function, Bounded: s.bounded})
+	if rec.FirstTime != nil {
+		s.join.Begin(*rec.FirstTime)
+	}
+	return s
+}
+
+// keysAndTimes returns the named key column of rows, and the values of the named time column.
+func (s *labelJoiner) keysAndTimes(rows arrow.RecordBatch, key, time string) (arrow.Array, []int64, error) {
+	for _, name := range []string{key, time} {
+		if !rows.Schema().HasField(name) {
+			return nil, nil, tidemill.Invalid("there is no column %q any more", "submit the pipe again", name)
+		}
+	}
+	return rows.Column(rows.Schema().FieldIndices(key)[0]), feature.NamedColumnTimes(rows, time, s.zone), nil
+}
+
+// eventTimes returns the event times of the source rows of partition p in [from, end).
+func (s *labelJoiner) eventTimes(ctx context.Context, p int, from, end int64) (all []int64, err error) {
+	for b, err := range source.Scan(ctx, s.from, p, tidemill.Range{First: from, Next: end}, chunkRows) {
+		if err != nil {
+			return nil, err
+		}
+		_, times, err := s.keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, times...)
+	}
+	return all, nil
+}
+
+// labelStart returns the offsets at which to start reading the label topic, so that all source rows from the given
+// offsets on find their labels. It then moves each result back by a number of labels that the callback chooses.
+func (s *labelJoiner) labelStart(ctx context.Context, cut tidemill.Cut, earlier func(partitions int) int64) (tidemill.Cut, error) {
+	oldest := time.Now().UnixMilli() - s.l.Within.Milliseconds() // rows that have not arrived yet may have times in the past
+	info, err := s.from.Info(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for p, at := range info.First {
+		if p < len(cut) {
+			at = max(at, cut[p])
+		}
+		times, err := s.eventTimes(ctx, p, at, min(info.Next[p], at+retainedRows))
+		if err != nil {
+			return nil, err
+		}
+		for _, t := range times {
+			if t != join.NoTime {
+				oldest = min(oldest, max(t, 0))
+			}
+		}
+	}
+	labels, err := s.topic.Info(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// A label is appended after its event time, unless its producer's clock is ahead.
+	at := time.UnixMilli(max(0, oldest-2*s.slack-time.Hour.Milliseconds()))
+	from := make(tidemill.Cut, labels.Partitions)
+	for p := range from {
+		if from[p], err = s.topic.OffsetAt(ctx, p, at); err != nil {
+			return nil, err
+		}
+		from[p] -= earlier(labels.Partitions)
+	}
+	return from.Max(labels.First), nil
+}
+
+// run polls the label topic until ctx ends or a permanent error occurs. A pipe with an end reads the labels only once.
+func (s *labelJoiner) run(ctx context.Context, cut tidemill.Cut) error {
+	tick := time.NewTicker(settleEvery)
+	defer tick.Stop()
+	for {
+		err := s.poll(ctx, cut)
+		switch {
+		case err == nil && s.bounded:
+			tick.Stop()
+		case err == nil || ctx.Err() != nil:
+		case stateAfterError(err) != "":
+			return fmt.Errorf("the labels in topic %s: %w", s.l.Topic, err)
+		default:
+			s.log.Warn("the labels cannot be read", "topic", s.l.Topic, "err", err)
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// poll reads the source's event time first, and then the labels to their end. This order guarantees that it sees every
+// label that was appended before those rows. cut is the position at which this process started.
+func (s *labelJoiner) poll(ctx context.Context, cut tidemill.Cut) (err error) {
+	if s.next == nil {
+		if s.next, err = s.labelStart(ctx, cut, func(partitions int) int64 { return max(retainedRows, int64(historyRows/partitions)) }); err != nil {
+			return err
+		}
+	}
+	info, err := s.from.Info(ctx)
+	if err != nil {
+		return err
+	}
+	for p, end := range info.Next {
+		if p >= len(s.seen) || s.seen[p] != end {
+			if err := s.readEnds(ctx, p, info.First[p], end); err != nil {
+				return err
+			}
+		}
+	}
+	labels, err := s.topic.Info(ctx)
+	if err != nil {
+		return err
+	}
+	for len(s.next) < labels.Partitions {
+		s.next = append(s.next, 0)
+	}
+	for p, end := range labels.Next {
+		for b, err := range source.Scan(ctx, s.topic, p, tidemill.Range{First: max(s.next[p], labels.First[p]), Next: end}, chunkRows) {
+			if err != nil {
+				return err
+			}
+			if err := s.add(p, b); err != nil {
+				return err
+			}
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.join.Advance(time.Now().UnixMilli())
+	s.seen = info.Next
+	close(s.changed)
+	s.changed = make(chan struct{})
+	return nil
+}
+
+// readEnds passes the times of a partition's first and last rows to the join.
+func (s *labelJoiner) readEnds(ctx context.Context, p int, first, end int64) error {
+	n := int64(join.ClockRows)
+	if s.bounded {
+		n = chunkRows // the row with the latest time need not be among the very last rows
+	}
+	tail, err := s.eventTimes(ctx, p, max(first, end-n), end)
+	if err != nil {
+		return err
+	}
+	var head []int64
+	if !s.begun[p] {
+		if p < len(s.offsets) {
+			first = max(first, s.offsets[p])
+		}
+		if head, err = s.eventTimes(ctx, p, first, min(end, first+join.ClockRows)); err != nil {
+			return err
+		}
+		s.begun[p] = end >= first+join.ClockRows
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.join.AddTail(p, tail)
+	if t, n := join.Median(head); n > 2 {
+		s.join.Begin(t)
+	}
+	return nil
+}
+
+// add passes a batch from partition p of the label topic to the join.
+func (s *labelJoiner) add(p int, b tidemill.Batch) error {
+	key, times, err := s.keysAndTimes(b.Rows, s.l.Key, s.l.Time)
+	if err != nil {
+		return err
+	}
+	if schema := b.Rows.Schema(); s.schema == nil || !rows.Same(schema, s.schema) { // a column's type may have been widened
+		if s.reader, err = join.NewReader(&s.query, schema); err != nil {
+			return err
+		}
+		s.schema = schema
+	}
+	labels, err := s.reader.Labels(b.Rows, key, times)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.join.AddLabels(p, labels, time.Now().UnixMilli())
+	s.next[p] = b.Range.Next
+	return nil
+}
+
+// joinResult is the outcome of the join for the first rows of a batch.
+type joinResult struct {
+	verdicts []join.Verdict // one verdict per row; never join.Wait
+	labels   []float64
+}
+
+// awaitJoinResult waits until the join has decided the first rows of a batch of partition p.
+func (s *labelJoiner) awaitJoinResult(ctx context.Context, p int, b tidemill.Batch) (out joinResult, err error) {
+	key, own, err := s.keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
+	if err != nil {
+		return out, err
+	}
+	for times, next := own, b.Range.Next; ; {
+		s.mu.Lock()
+		seen, changed := int64(0), s.changed
+		if p < len(s.seen) {
+			seen = s.seen[p]
+		}
+		n, known := len(own), len(times)
+		for ; n > 0 && b.Offset(n-1) >= seen; known = n {
+			n--
+		}
+		if out.verdicts = s.join.Decide(p, times[:known], n, next >= seen); len(out.verdicts) > 0 {
+			out.labels, err = s.join.Labels.EventLabels(key, own[:len(out.verdicts)])
+		}
+		s.blocked[p] = len(out.verdicts) == 0
+		s.mu.Unlock()
+		if len(out.verdicts) > 0 {
+			return out, err
+		}
+		// read ahead, because later rows may show that the first row's time is wrong
+		if to := min(seen, next+join.Lookahead); len(times) <= join.Lookahead && next < to {
+			more, err := s.eventTimes(ctx, p, next, to)
+			if err != nil {
+				return out, err
+			}
+			times, next = slices.Concat(times, more), to
+			continue
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return out, ctx.Err()
+		}
+	}
+}
+
+// errSettled stops the processing of a partition when the pipe has an end offset and none of the remaining rows can be
+// written.
+var errSettled = errors.New("no further row has a final label")
+
+// A unwritableTail is the tail of a partition, after the last row that a pipe with an end can write. The pipe stops before
+// these rows, so that it can label them if it is submitted again.
+type unwritableTail struct {
+	from   int64            // offset of the remainder's first row
+	counts map[string]int64 // number of rows in the remainder, by verdict
+}
+
+// findUnwritableTail finds the remainder of partition p within [from, end). excluded returns the rows that the pipe's WHERE
+// clause drops anyway.
+func (s *labelJoiner) findUnwritableTail(ctx context.Context, p int, from, end int64, excluded func(arrow.RecordBatch) ([]int, error)) (*unwritableTail, error) {
+	r := &unwritableTail{from: from, counts: map[string]int64{}}
+	for b, err := range source.Scan(ctx, s.from, p, tidemill.Range{First: from, Next: end}, chunkRows) {
+		if err != nil {
+			return nil, err
+		}
+		_, times, err := s.keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
+		if err != nil {
+			return nil, err
+		}
+		out, err := excluded(b.Rows)
+		if err != nil {
+			return nil, err
+		}
+		s.mu.Lock()
+		for i, t := range times {
+			if v := s.join.Verdict(t); v == join.Write {
+				r.from = b.Offset(i) + 1
+				clear(r.counts)
+			} else if _, is := slices.BinarySearch(out, i); !is {
+				r.counts[v.String()]++
+			}
+		}
+		s.mu.Unlock()
+	}
+	return r, nil
+}
+
+// resume informs the join that another process has handled earlier rows.
+func (s *labelJoiner) resume() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.join.Resume()
+}
+
+// firstTime returns the time of the pipe's first rows, or nil if that is unknown.
+func (s *labelJoiner) firstTime() *int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if t, ok := s.join.EarliestTime(); ok {
+		return &t
+	}
+	return nil
+}
+
+// waiting reports whether the rows of partition p are waiting for their labels.
+func (s *labelJoiner) waiting(p int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.blocked[p]
+}
+
+// retain makes the label topic keep the labels that a process would need to resume at cut.
+func (s *labelJoiner) retain(ctx context.Context, cut tidemill.Cut) error {
+	from, err := s.labelStart(ctx, cut, func(int) int64 { return retainedRows })
+	if err != nil {
+		return err
+	}
+	return s.topic.Retain(ctx, s.name, from)
+}
+
+// unusedLabels counts the labels that no row has used, by reason.
+func (s *labelJoiner) unusedLabels() map[string]int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	out, odd := map[string]int64{}, s.join.Labels.UnusedCounts()
+	for why, n := range map[string]int64{"early": odd.Early, "outside": odd.Outside, "late": odd.Late, "lone": odd.Lone} {
+		if n > 0 {
+			out[why] = n
+		}
+	}
+	return out
+}
+
+// silenceWarning returns a message if rows are waiting because the label topic is silent.
+func (s *labelJoiner) silenceWarning() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	since, out := s.join.LabelOutage()
+	if !out {
+		return ""
+	}
+	how := "has no labels yet for these rows"
+	if since != join.NoTime {
+		how = "has been silent since about " + time.UnixMilli(since).UTC().Format(time.RFC3339)
+	}
+	return fmt.Sprintf("topic %s %s, so rows wait: their labels may be missing. If such a gap is normal, submit the pipe again WITH (labels.silence = …)", s.l.Topic, how)
+}

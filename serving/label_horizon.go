@@ -1,0 +1,82 @@
+package serving
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/retry"
+)
+
+// This file deals with rows that lie more than the label delay after the newest label.
+
+// horizonError is the refusal of such a row by a model with series.
+type horizonError struct{ error }
+
+func (e horizonError) Unwrap() error { return e.error }
+
+// checkHorizon refuses stale rows of a model with series, unless the request asks for them. For another model, it counts
+// them.
+func (v *version) checkHorizon(c *Call, batch arrow.RecordBatch, now time.Time) error {
+	plan := v.model.WindowPlan()
+	if !plan.HasForecasts() {
+		if c.stale > 0 && c.tally.model != nil {
+			c.tally.model.requests.AddStale(int(batch.NumRows()), c.stale)
+			trySignal(c.tally.server.counted)
+		}
+		return nil
+	}
+	if slices.Contains(c.Made, predict.StaleOutput) {
+		return nil
+	}
+	if err := plan.StaleRowError(batch, v.model.Version().Model, now.UnixMilli()); err != nil {
+		return horizonError{err}
+	}
+	return nil
+}
+
+// labelsWait is how long a refused request waits for labels that are in the topic, and that the replica has not read yet.
+const labelsWait = time.Second
+
+// answerWithNewLabels is like answer. A client may append a label and ask for the next forecast at once, so it refuses a
+// stale row only after the replica has read the topic to its end.
+func (v *version) answerWithNewLabels(ctx context.Context, c *Call, answer func() (*Answer, error)) (*Answer, error) {
+	a, err := answer()
+	if err == nil || c.stale == 0 || !errors.As(err, new(horizonError)) {
+		return a, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, labelsWait)
+	defer cancel()
+	if !v.windows.awaitEnd(ctx) {
+		return nil, fmt.Errorf("this replica has not read the newest labels of model %s: %w", v.model.Version().Model, tidemill.ErrUnavailable)
+	}
+	c.tally = requestPresence{} // the request has been counted
+	return answer()
+}
+
+// awaitEnd waits until the windows over the label include the rows that their topic has now, and reports whether they do.
+func (f *windowState) awaitEnd(ctx context.Context) bool {
+	if f.labels != nil {
+		f = f.labels
+	}
+	l := f.opened.Load()
+	if l == nil || f.disconnected.Load() {
+		return false
+	}
+	info, err := l.Topic.Info(ctx)
+	for err == nil {
+		if next := *f.next.Load(); next.Max(info.Next).Rows() == next.Rows() {
+			return true
+		}
+		if !retry.Sleep(ctx, 2*time.Millisecond) {
+			break
+		}
+	}
+	return false
+}

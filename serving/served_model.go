@@ -1,0 +1,397 @@
+package serving
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/skew"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// servedModel is the state of one model. Only the goroutine that follows the model changes which version it serves.
+type servedModel struct {
+	name      string
+	hint      chan struct{}
+	started   chan struct{} // closed after the first attempt to load the champion, the labels and the former champions
+	champion  atomic.Pointer[version]
+	chainRead atomic.Bool            // the chain of champion records has been read at least once
+	awaited   atomic.Bool            // the chain of champion records names a champion
+	loadError atomic.Pointer[string] // reason why the last champion cannot be served; nil if it can
+
+	// Only the goroutine that follows the model changes these fields.
+	unfollow context.CancelFunc // ends the subscription to deltas; nil if there is none
+	applied  *tidemill.Champion // champion record in effect; nil if there is none yet
+	deltas   chan incomingDelta
+	expiry   <-chan time.Time // fires when the applied deltas expire; nil while their source is connected
+
+	loads   chan loadRequest
+	stopped chan struct{} // closed when the goroutine that follows the model has ended
+
+	mu      sync.Mutex              // guards the fields base, kept, labels, held and windows
+	held    map[int64]*heldVersion  // versions that clients hold, by number
+	base    *version                // stored version underneath the champion's live updates; nil if there are none
+	kept    []*version              // former champions, newest first
+	labels  map[string]versionLabel // labelled versions, by label
+	windows *windowState            // window state of the last loaded version; nil if it needs none
+
+	anchor int64 // number of the version to which the gate would roll back; guarded by mu
+
+	following sync.WaitGroup // goroutines that follow topics and deltas
+
+	memory    snapshot.MemoryPool // buffers of unloaded versions, for reuse by later ones
+	footprint footprint
+	loaded    time.Time // time of the last load of a version; owned by the goroutine that follows the model
+
+	traffic     requestStats
+	requests    skew.RequestCounter
+	topic       topicColumns
+	backgrounds backgroundCache
+}
+
+// version is a loaded, reference-counted version. The model holds one reference while it keeps the version, and each
+// request holds one while it runs.
+type version struct {
+	number int64 // version number; 0 for the constant baseline
+	// generation is the job generation of the deltas that were applied to this version. It is 0 for a version as it was
+	// stored.
+	generation uint64
+	learned    string // cut that the applied deltas reach, formatted for responses
+	model      *predict.Model
+	columns    []column
+	schema     *arrow.Schema // schema of the decoded columns
+	windows    *windowState  // provides the windowed aggregates that requests lack; nil if there is no window state
+	rows       int           // maximum number of rows in a request
+	classes    []string      // class labels; see Description.Classes
+	made       []Field       // derived columns; see Description.Made
+	// computes is true if the model has computed columns, which are cached with the batch that they were computed from.
+	computes   bool
+	workspaces sync.Pool // pool of *workspace
+	counters   presenceCounters
+
+	// constant holds the constant baseline's prediction for each output, if the baseline answers. It is nil if the
+	// model answers.
+	constant []float32
+
+	refs atomic.Int64
+	free func()
+}
+
+// newConstant returns a version that accepts the same requests as v, but answers every row with values. It takes over
+// one reference to v.
+func newConstant(v *version, values []float32) *version {
+	c := &version{model: v.model, columns: v.columns, schema: v.schema, windows: v.windows, rows: v.rows, classes: v.classes, made: v.made, constant: values, free: v.release}
+	c.workspaces.New = func() any { return new(workspace) }
+	c.refs.Store(1)
+	return c
+}
+
+// newVersion wraps a loaded model. The caller holds the first reference, and free runs when the last one is released.
+func newVersion(m *predict.Model, f *windowState, free func()) (v *version, err error) {
+	v = &version{number: m.Version().Number, model: m, windows: f, rows: m.Spec().Serve.MaxBatch, computes: len(m.Features().ComputedColumns()) > 0, free: free}
+	if v.rows <= 0 {
+		v.rows = 1024
+	}
+	var fields []arrow.Field
+	for _, c := range acceptedInputs(m) {
+		col, err := newColumn(c.Name, c.Type)
+		if err != nil {
+			return nil, err
+		}
+		col.role = c.role
+		if found, _ := m.Schema().FieldsByName(c.Name); len(found) > 0 {
+			col.times = feature.TimeConversion(m.Spec(), found[0])
+		}
+		v.columns = append(v.columns, col)
+		fields = append(fields, arrow.Field{Name: col.name, Type: col.batch, Nullable: true})
+	}
+	v.schema = arrow.NewSchema(fields, nil)
+	v.classes = classNames(&m.Spec().Label, m.Outputs())
+	if v.made, err = derivedColumnsOf(m); err != nil {
+		return nil, err
+	}
+	v.workspaces.New = func() any { return &workspace{scorer: m.NewScorer()} }
+	v.refs.Store(1)
+	return v, nil
+}
+
+// inputWithRole is a column that a request may contain, with its role.
+type inputWithRole struct {
+	feature.Column
+	role inputRole
+}
+
+// inputRole determines whether a request must contain a column.
+type inputRole uint8
+
+const (
+	roleAlways  inputRole = iota
+	roleSource            // source of windowed aggregates; required unless the request supplies all aggregates
+	roleTime              // optional event time of windowed aggregates; defaults to the present
+	roleNow               // optional event time that features read; filled in with the time of the request
+	roleMade              // optional windowed aggregate; computed by the server if omitted
+	roleBeyond            // optional windowed.BeyondColumn, with which a request that brings its aggregates marks stale rows
+	roleCounted           // optional predict.CountedColumn
+)
+
+// optional reports whether a request may omit the column without supplying anything in its place.
+func (r inputRole) optional() bool { return r > roleSource }
+
+// acceptedInputs returns the columns that a request to the model may contain.
+func acceptedInputs(m *predict.Model) []inputWithRole {
+	var all []inputWithRole
+	plan, now := m.WindowPlan(), timeColumn(m)
+	for _, c := range m.Columns() {
+		in := inputWithRole{Column: c}
+		if c.Name == now {
+			in.role = roleNow
+		}
+		if plan != nil && slices.Contains(plan.OutputColumnNames(), c.Name) {
+			in.role = roleMade
+		}
+		all = append(all, in)
+	}
+	add := func(f arrow.Field, r inputRole) {
+		if !slices.ContainsFunc(all, func(in inputWithRole) bool { return in.Name == f.Name }) {
+			all = append(all, inputWithRole{feature.Column{Name: f.Name, Type: f.Type}, r})
+		}
+	}
+	if plan.HasAggregates() {
+		for _, f := range plan.RequestColumns() {
+			add(f, roleSource)
+		}
+		for _, f := range plan.TimeFields() {
+			add(f, roleTime)
+		}
+	}
+	if plan.HasForecasts() {
+		add(arrow.Field{Name: windowed.BeyondColumn(m.Spec()), Type: arrow.PrimitiveTypes.Float64}, roleBeyond)
+	}
+	if !m.Spec().HasLabel() {
+		add(arrow.Field{Name: predict.CountedColumn, Type: arrow.FixedWidthTypes.Boolean}, roleCounted)
+	}
+	return all
+}
+
+// pin takes a reference. It returns false if the version has already been freed.
+func (v *version) pin() bool {
+	for {
+		n := v.refs.Load()
+		if n == 0 {
+			return false
+		}
+		if v.refs.CompareAndSwap(n, n+1) {
+			return true
+		}
+	}
+}
+
+// release drops a reference, and frees the version after the last one.
+func (v *version) release() {
+	if v.refs.Add(-1) == 0 && v.free != nil {
+		v.free()
+	}
+}
+
+// formerChampionsToKeep returns the number of former champions that stay loaded.
+func (v *version) formerChampionsToKeep() int {
+	if k := v.model.Spec().Serve.Keep; k > 0 {
+		return k
+	}
+	return 2
+}
+
+// The built-in label "champion" names the serving version as it was stored, and "previous" names its predecessor. A
+// request that names no version may also get live updates, under the champion's number.
+const champion, previous = "champion", "previous"
+
+// acquire pins the version that a request names: "champion", "previous", a label, a number, or "" for the champion with
+// its live updates. The caller releases it.
+func (m *servedModel) acquire(name string) (*version, error) {
+	if name == champion {
+		if v := m.acquireBaseVersion(); v != nil {
+			return v, nil
+		}
+	}
+	if name == "" || name == champion {
+		for {
+			v := m.champion.Load()
+			if v == nil {
+				return nil, m.errNoChampion()
+			}
+			if v.pin() {
+				return v, nil
+			}
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if name == previous {
+		if len(m.kept) > 0 && m.kept[0].pin() {
+			return m.kept[0], nil
+		}
+		return nil, fmt.Errorf("no earlier version of model %s is loaded: %w", m.name, tidemill.ErrNotFound)
+	}
+	if v, err := m.acquireByVersionLabel(name); v != nil || err != nil {
+		return v, err
+	}
+	n, err := strconv.ParseInt(name, 10, 64)
+	if err != nil || n < 1 || name[0] == '+' {
+		return nil, m.unknownVersion(name)
+	}
+	for _, v := range m.loadedVersions() {
+		if v.number == n && v.pin() { // the constant baseline has number 0, so it matches no requested version number
+			return v, nil
+		}
+	}
+	return nil, fmt.Errorf("version %d of model %s is not loaded (omit the version to use the champion, or give this version a label to keep it loaded): %w", n, m.name, tidemill.ErrNotFound)
+}
+
+// errNoChampion returns the reason why no champion is loaded.
+func (m *servedModel) errNoChampion() error {
+	switch reason := m.loadError.Load(); {
+	case reason != nil:
+		return fmt.Errorf("this replica cannot load model %s: %s: %w", m.name, *reason, tidemill.ErrNotReady)
+	case !m.chainRead.Load() || m.awaited.Load():
+		return fmt.Errorf("this replica is still loading model %s: %w", m.name, tidemill.ErrNotReady)
+	}
+	return fmt.Errorf("model %s has no published version yet: %w", m.name, tidemill.ErrNotReady)
+}
+
+// startWait is how long a request waits for a version that a starting replica may be about to load.
+const startWait = time.Second
+
+// acquireFor pins the version that a request names. Unlike served.acquire, it waits while the model is still starting,
+// instead of reporting that a version or label does not exist.
+func (m *servedModel) acquireFor(ctx context.Context, name string) (*version, error) {
+	v, err := m.acquire(name)
+	if err == nil || errors.Is(err, tidemill.ErrNotReady) {
+		return v, err
+	}
+	select {
+	case <-m.started:
+		return m.acquire(name)
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-time.After(startWait):
+		return nil, fmt.Errorf("model %s: this replica is still loading its versions: %w", m.name, tidemill.ErrNotReady)
+	}
+}
+
+// acquireBaseVersion pins the stored version underneath the live updates. It returns nil if there are no live updates.
+func (m *servedModel) acquireBaseVersion() *version {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.base != nil && m.base.pin() {
+		return m.base
+	}
+	return nil
+}
+
+// versions returns the numbers of the loaded versions, ascending.
+func (m *servedModel) versions() []int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var all []int64
+	for _, v := range m.loadedVersions() {
+		if v.constant == nil {
+			all = append(all, v.number)
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// has reports whether a version is in memory.
+func (m *servedModel) has(number int64) bool { return slices.Contains(m.versions(), number) }
+
+// findFormerChampion returns the former champion with this number if it is still loaded, or nil.
+func (m *servedModel) findFormerChampion(number int64) *version {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, v := range m.kept {
+		if v.number == number {
+			return v
+		}
+	}
+	return nil
+}
+
+// clear releases all loaded versions.
+func (m *servedModel) clear() {
+	m.mu.Lock()
+	gone := m.kept
+	m.kept = nil
+	if v := m.champion.Swap(nil); v != nil {
+		gone = append(gone, v)
+	}
+	if m.base != nil {
+		gone, m.base = append(gone, m.base), nil
+	}
+	for _, l := range m.labels {
+		if l.v != nil {
+			gone = append(gone, l.v)
+		}
+	}
+	m.labels = nil
+	for _, h := range m.held {
+		h.timer.Stop()
+		gone = append(gone, h.v)
+	}
+	clear(m.held)
+	m.mu.Unlock()
+	for _, v := range gone {
+		v.release()
+	}
+}
+
+// setChampion makes v the champion and takes over the caller's reference. The previous champion stays loaded if v's
+// spec requires it. setChampion returns the number of the previous champion, or 0.
+func (m *servedModel) setChampion(v *version) (before int64) {
+	m.mu.Lock()
+	old := m.champion.Swap(v)
+	var gone []*version
+	if m.base != nil { // the old champion is only the state with live updates; keep the stored version (m.base) instead
+		gone = append(gone, old)
+		old, m.base = m.base, nil
+	}
+	if old != nil {
+		before = old.number
+	}
+	gone = append(gone, m.retire(old, v)...)
+	m.mu.Unlock()
+	for _, g := range gone {
+		g.release()
+	}
+	return before
+}
+
+// retire adds old, the champion before v, to the former champions and trims them to the number that v's spec requires.
+// It returns the versions to release. The caller holds mu.
+func (m *servedModel) retire(old, v *version) (gone []*version) {
+	m.kept = slices.DeleteFunc(m.kept, func(k *version) bool { return k == v })
+	switch {
+	case old == v || old != nil && old.constant != nil:
+		gone = append(gone, old)
+	case old != nil:
+		m.kept = slices.Insert(m.kept, 0, old)
+	}
+	for i := len(m.kept) - 1; i >= v.formerChampionsToKeep(); i-- {
+		if m.kept[i].number != m.anchor || !v.model.Spec().Gate.Lined() {
+			gone = append(gone, m.kept[i])
+			m.kept = slices.Delete(m.kept, i, i+1)
+		}
+	}
+	return gone
+}

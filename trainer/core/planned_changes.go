@@ -1,0 +1,235 @@
+package core
+
+import (
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
+)
+
+// This file is the part of Core that changes a job's owners and partitions during training. Planned changes wait for a
+// quiet point, at which granting is paused and every parameter server has all granted batches. No round is partly
+// applied then, so a change needs no rewind, and the generation stays the same.
+
+// plannedChanges lists the changes to make at the next quiet point.
+type plannedChanges struct {
+	grow       []tidemill.Origin // partitions to add
+	partitions bool              // some partition should move from a live worker to another
+	target     []string          // the parameter server that should own each shard
+	move       *shardMove        // the handover in progress; nil if there is none
+	moves      int64             // number of shard transfers started so far
+	hold       bool              // a move has failed, so no other starts before the next Members event
+	inARow     int               // number of moves since the last grant
+	overloads  int               // number of consecutive load reports that showed an overloaded server
+}
+
+// mostInARow is the maximum number of moves before training resumes. Each move pauses training, and the
+// pauses add up.
+const mostInARow = 3
+
+// mostTogether is the maximum number of shards that a leaving server hands over in one move.
+const mostTogether = 16
+
+// shardMove is the handover of shards from one parameter server to another.
+type shardMove struct {
+	number   int64 // number of the first shard's transfer; those of the others follow
+	shards   []int
+	from, to string
+	done     uint32 // one bit for each shard that has finished the current stage
+	copied   bool   // the shards are copied, and their last changes can be fetched once no batch is in flight
+	settling bool   // the shards' last changes are being fetched
+}
+
+// finishStage records that the shard with the given transfer number has finished the current stage, and reports whether all have.
+func (m *shardMove) finishStage(number int64) bool {
+	m.done |= 1 << (number - m.number)
+	return m.done == 1<<len(m.shards)-1
+}
+
+// isAtQuietPoint reports whether every parameter server has all granted batches, and no snapshot or write of the job's record is
+// in progress. It is false while a partition's new owner has not joined, because the previous owner may still be
+// pushing.
+func (c *Core) isAtQuietPoint() bool {
+	for p := range c.parts {
+		if q := &c.parts[p]; !q.joined || q.acked < q.next {
+			return false
+		}
+	}
+	return c.bar == nil && !c.writing
+}
+
+// advancePlannedChanges carries out the planned changes as soon as possible. It reports whether granting must pause meanwhile.
+func (c *Core) advancePlannedChanges() bool {
+	c.nextMove()
+	// Training continues while a change waits for a snapshot to be written (PROTOCOL 16). A job that has granted all
+	// its rows needs no more changes, except to add partitions for replayed rows.
+	if !c.isChangeReady() || c.bar != nil || c.ending != "" || c.hasGrantedAllRows() && len(c.plan.grow) == 0 {
+		return false
+	}
+	if c.isAtQuietPoint() {
+		c.writePlannedChanges()
+	}
+	return c.writing || c.isChangeReady() || c.phase != phaseRunning
+}
+
+// allReported reports whether the owner of every lane and partition has joined, and has since offered batches or
+// reported the end of its log.
+func (c *Core) allReported() bool {
+	for p := range c.parts {
+		if q := &c.parts[p]; !q.joined || len(q.offers) == 0 && !q.atEnd {
+			return false
+		}
+	}
+	return true
+}
+
+// isChangeReady reports whether a planned change waits only for the batches in flight to finish, or is being made while
+// training is paused.
+func (c *Core) isChangeReady() bool {
+	p := &c.plan
+	return len(p.grow) > 0 || p.partitions || p.move != nil && (p.move.copied || p.move.settling)
+}
+
+// writePlannedChanges writes an assignment with the planned changes. If there are none, it requests the last changes of a copied
+// shard.
+func (c *Core) writePlannedChanges() {
+	if m := c.plan.move; m != nil && m.settling {
+		return
+	}
+	changed := c.addPlannedPartitions()
+	c.plan.partitions = false
+	if changed && c.lanes() == 0 && order.FirstLanes(&c.asg) != nil {
+		c.rewind() // the topic has grown beyond one partition, and the next generation merges them
+		return
+	}
+	if len(c.workers) > 0 {
+		for i, m := range c.partitionOwners() {
+			if o := &c.asg.Partitions[i]; o.Member != m {
+				*o = tidemill.Owner{Member: m, Epoch: c.asg.Seq + 1}
+				changed = true
+			}
+		}
+	}
+	if changed {
+		c.writeAssignment()
+		return
+	}
+	if m := c.plan.move; m != nil && m.copied {
+		m.settling, m.done = true, 0
+		for i, shard := range m.shards {
+			c.emit(Effect{Kind: SettleShard, Number: m.number + int64(i), Shard: shard, Member: m.to, Round: c.round - 1, Cut: c.grantedCut()})
+		}
+	}
+}
+
+// planShardOwners computes the target owner of each shard, after the set of eligible parameter servers has changed.
+func (c *Core) planShardOwners() {
+	p := &c.plan
+	p.hold, p.overloads = false, 0
+	now := make([]string, len(c.asg.Shards))
+	for i, o := range c.asg.Shards {
+		now[i] = o.Member
+	}
+	if len(c.ps) == 0 { // no server can take the shards, so the leaving servers keep them
+		p.target = now
+	} else {
+		p.target = c.shardOwners(now)
+	}
+	if m := p.move; m != nil && slices.ContainsFunc(m.shards, func(shard int) bool { return p.target[shard] != m.to }) {
+		p.move = nil
+	}
+}
+
+// nextMove starts the handover of a shard whose target is another server. A leaving server hands over several
+// at once, after the receiver has loaded the model for its first.
+func (c *Core) nextMove() {
+	p := &c.plan
+	if p.move != nil || p.hold || c.finalStateAtNextCut() != "" || len(p.target) != len(c.asg.Shards) {
+		return
+	}
+	for i, o := range c.asg.Shards {
+		if p.target[i] == o.Member {
+			continue
+		}
+		m := &shardMove{number: p.moves + 1, shards: []int{i}, from: o.Member, to: p.target[i]}
+		together := c.leaving[m.from] && slices.ContainsFunc(c.asg.Shards, func(o tidemill.Owner) bool { return o.Member == m.to })
+		for k := i + 1; together && k < len(p.target) && len(m.shards) < mostTogether; k++ {
+			if c.asg.Shards[k].Member == m.from && p.target[k] == m.to {
+				m.shards = append(m.shards, k)
+			}
+		}
+		for _, shard := range m.shards {
+			p.moves++
+			c.emit(Effect{Kind: CopyShard, Number: p.moves, Shard: shard, Member: m.to})
+		}
+		p.move = m
+		return
+	}
+}
+
+// handleMoveProgress handles the events that report a handover's progress.
+func (c *Core) handleMoveProgress(ev *Event) {
+	m := c.plan.move
+	if m == nil || ev.Number < m.number || ev.Number >= m.number+int64(len(m.shards)) {
+		return
+	}
+	switch {
+	case ev.Kind == Copied:
+		m.copied = m.copied || m.finishStage(ev.Number)
+	case ev.Kind == Settled && m.settling && c.isAtQuietPoint():
+		if !m.finishStage(ev.Number) {
+			return
+		}
+		c.plan.move = nil
+		c.plan.inARow++
+		for _, shard := range m.shards {
+			c.asg.Shards[shard] = tidemill.Owner{Member: m.to, Epoch: c.asg.Seq + 1}
+		}
+		c.writeAssignment()
+	default: // the move failed, or a member was lost meanwhile, so the shards stay with their owner
+		c.plan.move, c.plan.hold = nil, true
+	}
+}
+
+// addPlannedPartitions adds the planned partitions to the job, starting at the next round. For a partition that a bounded job already
+// reads, it may raise the end. It reports whether the assignment changed.
+func (c *Core) addPlannedPartitions() bool {
+	a := &c.asg
+	raised := false
+	n, was := c.partitions(), c.partitions()
+	for _, o := range c.plan.grow {
+		if i := slices.IndexFunc(c.origins(), o.SameLog); i >= 0 {
+			if i < len(a.Origins) && a.Origins[i].Topic != "" && o.End > a.Origins[i].End {
+				a.Origins[i].End, raised = o.End, true
+			}
+			continue
+		}
+		o.Round = 0
+		if c.cfg.Staleness == 0 {
+			o.Round = c.round
+		}
+		for len(a.Origins) < n {
+			a.Origins = append(a.Origins, tidemill.Origin{})
+		}
+		a.Origins = append(a.Origins, o)
+		a.Cut = append(a.Cut, o.First)
+		n++
+	}
+	for len(a.Partitions) < c.workUnitCount() {
+		a.Partitions = append(a.Partitions, tidemill.Owner{})
+	}
+	c.plan.grow = nil
+	if c.lanes() > 0 {
+		c.growLog()
+	}
+	return n > was || raised
+}
+
+// origins returns the log that each of the job's partitions reads.
+func (c *Core) origins() []tidemill.Origin {
+	all := make([]tidemill.Origin, c.partitions())
+	for p := range all {
+		all[p] = c.asg.Origin(p)
+	}
+	return all
+}

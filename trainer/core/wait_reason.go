@@ -1,0 +1,84 @@
+package core
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Wait describes the event that a job needs from another process in order to continue. If two calls of Awaits return
+// equal values, the job has made no progress in between.
+type Wait struct {
+	What     string // description of the awaited event, to follow the words "waits for"; empty if the job waits only for new rows
+	progress int64
+}
+
+// Awaits returns the job's current wait. In a healthy cluster each wait is short.
+func (c *Core) Awaits() Wait {
+	switch {
+	case c.phase == phaseIdle || c.phase == phaseOver:
+		return Wait{}
+	case c.phase == phaseFencing:
+		return Wait{"the object store, to begin a generation", int64(c.asg.Generation)}
+	case c.writing:
+		return Wait{"the stream, to store the job's record", int64(c.asg.Generation)}
+	case c.phase != phaseRunning:
+		return Wait{}
+	}
+	if who := c.describeOwners(func(p *workUnit) bool { return !p.joined }); who != "" {
+		return Wait{fmt.Sprintf("%s to take up partitions, which requires access to the topic and the shards to be restored on %s", who, nameMembers("ps", c.psIDs)), int64(c.asg.Generation)}
+	}
+	b := c.bar
+	switch {
+	case b != nil && b.commits:
+		return Wait{fmt.Sprintf("the object store, to commit snapshot %d", b.number), 0}
+	case b != nil && len(b.marked) == len(c.psIDs):
+		return Wait{fmt.Sprintf("%s to write snapshot %d to the object store", c.serversNotIn(b.written), b.number), 0}
+	}
+	var acked int64
+	for p := range c.parts {
+		acked += c.parts[p].acked
+	}
+	if who := c.describeOwners(func(p *workUnit) bool { return p.acked < p.next }); who != "" {
+		return Wait{fmt.Sprintf("%s and %s to train the batches that were granted", who, nameMembers("ps", c.psIDs)), acked}
+	}
+	if b != nil {
+		return Wait{fmt.Sprintf("%s to begin snapshot %d", c.serversNotIn(b.marked), b.number), 0}
+	}
+	if c.lanes() > 0 && len(c.parts) > 0 && !c.parts[0].atEnd && !c.paused {
+		return Wait{"the stream, to read the topic and order its rows", acked}
+	}
+	if who := c.describeOwners(func(p *workUnit) bool { return len(p.offers) == 0 && !p.atEnd }); who != "" && !c.paused {
+		return Wait{who + " to read the topic", acked}
+	}
+	return Wait{}
+}
+
+// describeOwners names the owners of the matching partitions, or returns "" if none matches.
+func (c *Core) describeOwners(match func(*workUnit) bool) string {
+	var names []string
+	for p := range c.parts {
+		if q := &c.parts[p]; q.owner.Member != "" && match(q) {
+			names = append(names, q.owner.Member)
+		}
+	}
+	slices.Sort(names)
+	return nameMembers("worker", slices.Compact(names))
+}
+
+// serversNotIn names the job's parameter servers that are not done.
+func (c *Core) serversNotIn(done map[string]bool) string {
+	return nameMembers("ps", slices.DeleteFunc(slices.Clone(c.psIDs), func(id string) bool { return done[id] }))
+}
+
+// nameMembers lists the first few members of a role, for a message.
+func nameMembers(role string, names []string) string {
+	const most = 3
+	switch {
+	case len(names) == 0:
+		return ""
+	case len(names) > most:
+		return fmt.Sprintf("%s %s and %d more", role, strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return role + " " + strings.Join(names, ", ")
+}

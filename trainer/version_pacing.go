@@ -1,0 +1,102 @@
+package trainer
+
+import (
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/delta"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// This file decides how often a large model gets versions and snapshots. Live updates keep serving fresh between them.
+
+const (
+	// versionRate is the rate in bytes per second at which versions may be written, on average.
+	versionRate = 2_000_000
+	// A version of at most unpacedBytes does not delay the next one.
+	unpacedBytes = 20_000_000
+	// thinWait is the longest delay of a version that has few changes and shares its other table rows with its
+	// predecessor (a thin version).
+	thinWait = time.Minute
+)
+
+// versionCost describes the job's last version.
+type versionCost struct {
+	size    int64 // size of the version's weights, in bytes
+	written int64 // bytes that were stored for this version alone
+	thin    bool
+}
+
+// nextPause returns the pause between the last version and the next one. changed is the size in bytes of the table rows that
+// differ.
+func (c versionCost) nextPause(changed int64) time.Duration {
+	toWrite := func(bytes int64) time.Duration { return time.Duration(bytes) * (time.Second / versionRate) }
+	switch {
+	case c.size <= unpacedBytes:
+		return 0
+	// the changes will soon exceed the size limit of live updates
+	case c.thin && c.size > delta.MaxThinBytes && changed > delta.MaxThinBytes/2:
+		return 0
+	case c.thin:
+		return max(min(toWrite(c.size), thinWait), toWrite(min(c.written, changed)))
+	}
+	return toWrite(c.size)
+}
+
+// due returns the time at which a snapshot becomes a version, unless a later one replaces it or the job ends first.
+func (o *versionMaker) due(m *snapshot.Manifest) time.Time {
+	if every := o.r.spec.Gate.Every; every > 0 {
+		return o.made.Add(every)
+	}
+	if slices.Contains(o.proofs, m.Cut.Rows()) { // no delay: the snapshot was taken so that its version can be tested on the following rows
+		return time.Time{}
+	}
+	return o.made.Add(o.cost.nextPause(m.ChangedBytes(o.offered)))
+}
+
+// Bounds on the snapshots that wait to become versions.
+const (
+	// queue limit with "gate.prove: line", where the judge evaluates a job's versions as one series: it needs the
+	// newest version quickly and can do without some earlier ones
+	mostQueuedInLine = 3
+	mostQueued       = 32
+	longestQueued    = 5 * time.Second // maximum age difference between the oldest and the newest queued snapshot
+)
+
+// shouldSkip reports whether m should be skipped in favour of the snapshots that are queued after it.
+func (o *versionMaker) shouldSkip(m *snapshot.Manifest) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	n := len(o.queue)
+	if slices.Contains(o.proofs, m.Cut.Rows()) { // the gate needs these versions to score the initial backlog
+		return n > mostQueued
+	}
+	stale := n > 1 && o.queue[n-1].Created.Sub(m.Created) > longestQueued
+	return stale || n > mostQueued || n > mostQueuedInLine && o.r.spec.Gate.Lined()
+}
+
+// A snapshot of largeState bytes or more is postponed while fewer than fewRows rows were trained since the last one,
+// for at most longestPutOff. After a rewind, training these rows again takes less time than loading the state.
+const (
+	largeState    = 512 << 20
+	longestPutOff = time.Minute
+	fewRows       = 20_000
+)
+
+// putsOff reports whether a job skips a periodic snapshot, because its state is large and few rows were trained since
+// the last one. It applies only to jobs with the default snapshot interval and edition 3 or later of the learning
+// rules.
+func putsOff(s *tidemill.Spec, stateBytes, rows int64, since time.Duration) bool {
+	every := s.Train.Snapshot.Time
+	return edition.PacedSnapshots.In(s.Rules) && every == tidemill.DefaultSnapshotTime && stateBytes >= largeState && rows < fewRows && since+every/2 < longestPutOff
+}
+
+// putsOffSnapshot reports whether the job should skip the periodic snapshot that is due now; see putsOff.
+func (r *run) putsOffSnapshot() bool {
+	r.t.mu.Lock()
+	size, last := r.size, r.summary
+	r.t.mu.Unlock()
+	return last != nil && putsOff(&r.spec, size.bytes, r.core.RowsSinceCut(), time.Since(last.Created))
+}

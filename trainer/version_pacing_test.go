@@ -1,0 +1,122 @@
+package trainer
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/lease"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+func TestVersionsArePacedByTheirSize(t *testing.T) {
+	const mb = 1_000_000
+	for _, c := range []struct {
+		name    string
+		last    versionCost
+		changed int64
+		want    time.Duration
+	}{
+		{"the first version", versionCost{}, 900 * mb, 0},
+		{"a small model", versionCost{size: 20 * mb, written: 20 * mb}, 20 * mb, 0},
+		{"whole versions", versionCost{size: 400 * mb, written: 400 * mb}, mb, 200 * time.Second},
+		{"thin versions of a medium model", versionCost{30 * mb, mb, true}, mb, 15 * time.Second},
+		{"thin versions of a large model", versionCost{1500 * mb, 5 * mb, true}, 5 * mb, time.Minute},
+		{"few changes after a new base", versionCost{1500 * mb, 1500 * mb, true}, 5 * mb, time.Minute},
+		{"everything changes", versionCost{130 * mb, 130 * mb, true}, 250 * mb, 65 * time.Second},
+		{"too much for live updates", versionCost{1500 * mb, 1500 * mb, true}, 70 * mb, 0},
+	} {
+		if got := c.last.nextPause(c.changed); got != c.want {
+			t.Errorf("%s: waits %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestTheQueueOfSnapshotsIsBounded(t *testing.T) {
+	for _, gate := range []tidemill.GateSpec{{Mode: tidemill.GateOff}, {Mode: tidemill.GateOn, Prove: tidemill.ProveLine}} {
+		first := &snapshot.Manifest{Created: time.Now()}
+		o := &versionMaker{r: &run{spec: tidemill.Spec{Gate: gate}}, queue: []*snapshot.Manifest{first, {Created: first.Created.Add(time.Second)}}}
+		if o.shouldSkip(first) {
+			t.Errorf("%+v: a snapshot is left out after a second", gate)
+		}
+		o.queue[1].Created = first.Created.Add(tidemill.DefaultSnapshotTime)
+		if !o.shouldSkip(first) {
+			t.Errorf("%+v: a snapshot waits for a whole interval", gate)
+		}
+		o.proofs = []int64{first.Cut.Rows()}
+		if o.shouldSkip(first) {
+			t.Errorf("%+v: a snapshot that was taken to be tested is left out", gate)
+		}
+		for o.queue = nil; len(o.queue) <= mostQueued; {
+			o.queue = append(o.queue, first)
+		}
+		if !o.shouldSkip(first) {
+			t.Errorf("%+v: %d snapshots wait", gate, len(o.queue))
+		}
+	}
+}
+
+func TestSnapshotsOfLargeQuietJobsArePutOff(t *testing.T) {
+	spec := func(rules int, every time.Duration) *tidemill.Spec {
+		s := &tidemill.Spec{Rules: rules}
+		s.Train.Snapshot.Time = every
+		return s
+	}
+	usual := spec(tidemill.RulesLanes, tidemill.DefaultSnapshotTime)
+	if !putsOff(usual, largeState, 10_000, 50*time.Second) {
+		t.Error("a snapshot of few changes is not put off")
+	}
+	for name, put := range map[string]bool{
+		"a small state":     putsOff(usual, largeState-1, 10, 10*time.Second),
+		"many rows":         putsOff(usual, largeState, fewRows, 10*time.Second),
+		"almost a minute":   putsOff(usual, largeState, 10, 59*time.Second),
+		"a stated interval": putsOff(spec(tidemill.RulesLanes, 5*time.Second), largeState, 10, 5*time.Second),
+		"edition 2":         putsOff(spec(tidemill.RulesTrees, tidemill.DefaultSnapshotTime), largeState, 10, 10*time.Second),
+	} {
+		if put {
+			t.Errorf("a snapshot is put off with %s", name)
+		}
+	}
+}
+
+func TestAJobWaitsForServersWithRoom(t *testing.T) {
+	size, owners := stateSize{bytes: 3000 << 20, servers: 3}, []tidemill.Owner{{Member: "a"}, {Member: "b"}, {Member: "c"}}
+	rooms := map[string]int64{"a": 1600 << 20, "b": 1400 << 20, "c": 1 << 20, "d": 1 << 20}
+	room := func(id string) (int64, bool) { return rooms[id], rooms[id] > 0 }
+	for _, c := range []struct {
+		servers string
+		owners  []tidemill.Owner
+		want    string
+	}{
+		{"a b", owners, "would need 1500 MiB, but b has room for 1400 MiB"},
+		{"a b", nil, "b has room"},
+		{"a old", owners, ""}, // the server "old" does not report its memory
+		{"a b d", owners, ""}, // a replacement server has joined
+		{"a b", owners[:2], ""},
+		{"a b c", owners, ""},
+	} {
+		if got := memoryShortage(size, c.owners, strings.Fields(c.servers), room); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("with the servers %s and %d owners, the job waits for %q", c.servers, len(c.owners), got)
+		}
+	}
+}
+
+func TestThinVersionsWaitForOlderReaders(t *testing.T) {
+	m := &members{all: map[string]wire.Session{}}
+	join := func(id, role string, format int) {
+		value, _ := json.Marshal(wire.Lease{VersionFormat: format, Session: wire.Session{Member: tidemill.Member{ID: id}, Roles: []string{role}}})
+		m.applyLeaseChange(lease.Entry{Key: wire.MemberPrefix + id, Value: value})
+	}
+	join("new", "serving", snapshot.ThinFormat)
+	join("worker", "worker", 0)
+	before := m.readThin()
+	join("old", "serving", 0)
+	during := m.readThin()
+	m.applyLeaseChange(lease.Entry{Key: wire.MemberPrefix + "old", Deleted: true})
+	if !before || during || !m.readThin() {
+		t.Errorf("thin versions before, with and after an older replica: %v, %v, %v", before, during, m.readThin())
+	}
+}

@@ -1,0 +1,254 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/progress"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/worker/core"
+)
+
+// serverIDs lists the rows of each table that are pulled from or pushed to one parameter server.
+type serverIDs struct {
+	ids [][]uint64
+	at  [][]int32 // for each table, the position of each id in Lookup.Unique; unused if there is one server
+}
+
+// serverExchange holds the requests and the reply for one parameter server.
+type serverExchange struct {
+	grads [][]float32
+	pull  wire.PullRequest
+	reply wire.PullReply
+	push  wire.PushRequest
+}
+
+func (b *batcher) header() wire.Header {
+	return wire.Header{Job: b.o.job, Generation: b.o.generation, Partition: b.o.partition, Epoch: b.o.epoch, Round: b.cur.Round, Routes: b.o.routes}
+}
+
+// splitByServer distributes the ids of table t among the per-server lists in its first argument, according to the
+// server that owns each id.
+func (b *batcher) splitByServer(asks []serverIDs, t int, ids []uint64) {
+	if len(asks) == 1 {
+		asks[0].ids[t] = ids
+		return
+	}
+	for i := range asks {
+		asks[i].ids[t], asks[i].at[t] = asks[i].ids[t][:0], asks[i].at[t][:0]
+	}
+	v := len(b.shards)
+	for k, id := range ids {
+		p := &asks[b.shards[tidemill.ShardOf(id, v)]]
+		p.ids[t] = append(p.ids[t], id)
+		p.at[t] = append(p.at[t], int32(k))
+	}
+}
+
+// pull pulls the batch's rows from server i. It may be called concurrently for different servers.
+func (b *batcher) pull(ctx context.Context, i int) error {
+	p := &b.peers[i]
+	p.pull = wire.PullRequest{Header: b.header(), IDs: b.requested[i].ids, Bare: !b.sparse}
+	if b.needsWindows() && !b.sparse {
+		p.pull = b.pagePull(i)
+	}
+	p.pull.After, p.pull.Pages = b.cur.Range.First, len(b.pages)
+	switch {
+	case i != b.home:
+	case b.deriver == nil:
+		p.pull.Known = b.state.Frozen()
+	default:
+		p.pull.Known = b.deriver.Frozen()
+	}
+	if i < len(b.o.shared) && b.o.shared[i] != nil {
+		return b.o.shared[i].pull(ctx, b.o.ps[i], b.cur.Members, &p.pull, &p.reply)
+	}
+	if b.hot == nil || p.pull.Bare || p.pull.Apart {
+		return b.o.ps[i].Pull(ctx, &p.pull, &p.reply)
+	}
+	kept, err := b.hot.pull(ctx, b.o.ps[i], i, &b.cur, &p.pull, &p.reply)
+	if f := b.o.w.cfg.Events.Kept; f != nil && kept > 0 && err == nil {
+		f(b.o.job, kept)
+	}
+	return err
+}
+
+// pullAgain pulls more rows in the round whose parameters were just served. At staleness 0 the parameters cannot have
+// changed, because this partition has not pushed yet. At another staleness the learned state may have changed, so an
+// engine that derives ids from that state keeps the copy that it used.
+func (b *batcher) pullAgain(ctx context.Context) error {
+	if b.o.remote { // release the slot so that other partitions can compute during the pull
+		<-b.slots
+		defer func() { b.slots <- struct{}{} }()
+	}
+	b.o.setActivity(awaitsServers)
+	defer b.o.setActivity(computes)
+	var others errgroup.Group
+	for i := 1; i < len(b.peers); i++ {
+		others.Go(func() error { return b.pullRetrying(ctx, i) })
+	}
+	if err := cmp.Or(b.pullRetrying(ctx, 0), others.Wait()); err != nil || b.deriver != nil {
+		return err
+	}
+	return b.loadLearned()
+}
+
+// pullRetrying repeats a pull after transient errors.
+func (b *batcher) pullRetrying(ctx context.Context, i int) error {
+	for {
+		if err := b.pull(ctx, i); err == nil || !core.Repeats(err) || !retry.Sleep(ctx, retryFirst) {
+			return err
+		}
+	}
+}
+
+// loadLearned loads the learned state other than parameters, such as feature statistics, from the reply of the server
+// that holds it in the home shard.
+func (b *batcher) loadLearned() error {
+	if !b.m.HasLearnedState() {
+		return nil
+	}
+	home := b.peers[b.home].reply.Home
+	if home == nil {
+		return fmt.Errorf("pull: the learned state is missing: %w", tidemill.ErrCorrupt)
+	}
+	b.hasState = true
+	if b.deriver != nil {
+		return b.deriver.Use(home)
+	}
+	return b.m.Plan.ReadState(b.state, home)
+}
+
+// arrangePulled arranges the pulled rows and blocks in the layout that the engine expects.
+func (b *batcher) arrangePulled() error {
+	for t := range b.lookups {
+		if len(b.peers) == 1 {
+			b.params.Rows[t] = nil // use the reply's buffer instead of copying
+		}
+		var err error
+		if b.params.Rows[t], err = b.assembleTableRows(b.params.Rows[t], b.requested, t, len(b.lookups[t].Unique)); err != nil {
+			return err
+		}
+	}
+	for i := range b.peers {
+		for _, blk := range b.peers[i].reply.Blocks {
+			if blk.Tensor >= len(b.params.Dense) || (blk.Index+1)*tidemill.BlockSize < len(blk.Values) ||
+				blk.Index*tidemill.BlockSize+len(blk.Values) > len(b.params.Dense[blk.Tensor]) {
+				return fmt.Errorf("pull: block %d of tensor %d does not fit: %w", blk.Index, blk.Tensor, tidemill.ErrCorrupt)
+			}
+			copy(b.params.Dense[blk.Tensor][blk.Index*tidemill.BlockSize:], blk.Values)
+		}
+	}
+	return nil
+}
+
+// assembleTableRows assembles the n pulled rows of table t in dst, at the positions that the per-server id lists give. If dst is
+// nil and there is only one server, it returns the reply's buffer without copying.
+func (b *batcher) assembleTableRows(dst []float32, asks []serverIDs, t, n int) ([]float32, error) {
+	dim := b.m.Layout.Tables[t].Dim
+	wrong := func(got []float32, rows int) error {
+		return fmt.Errorf("pull: %d values for %d rows of %d: %w", len(got), rows, dim, tidemill.ErrCorrupt)
+	}
+	if len(b.peers) == 1 {
+		got := b.peers[0].reply.Rows[t]
+		if len(got) != n*dim {
+			return dst, wrong(got, n)
+		}
+		if dst == nil {
+			return got, nil
+		}
+		return append(dst[:0], got...), nil
+	}
+	dst = growFloats(dst, n*dim)
+	for i := range b.peers {
+		got, at := b.peers[i].reply.Rows[t], asks[i].at[t]
+		if len(got) != len(at)*dim {
+			return dst, wrong(got, len(at))
+		}
+		for k, at := range at {
+			copy(dst[int(at)*dim:(int(at)+1)*dim], got[k*dim:(k+1)*dim])
+		}
+	}
+	return dst, nil
+}
+
+// splitGradient splits the gradient into one push per parameter server.
+func (b *batcher) splitGradient() {
+	for i := range b.peers {
+		p := &b.peers[i]
+		for t := range b.lookups {
+			if len(b.peers) == 1 {
+				p.grads[t] = b.result.RowGrads[t]
+				continue
+			}
+			dim := b.m.Layout.Tables[t].Dim
+			at := b.requested[i].at[t]
+			p.grads[t] = engine.Sized(p.grads[t], len(at)*dim)
+			copyRowsAt(p.grads[t], b.result.RowGrads[t], at, dim)
+		}
+		p.push = wire.PushRequest{
+			Header: b.header(), Range: b.cur.Range, Floor: b.cur.Range.First, Members: b.cur.Members,
+			Examples: int64(b.in.N), IDs: b.requested[i].ids, Grads: p.grads, Blocks: p.push.Blocks[:0],
+		}
+		b.addPagesToPush(i, &p.push)
+		for _, blk := range p.reply.Blocks {
+			from := blk.Index * tidemill.BlockSize
+			p.push.Blocks = append(p.push.Blocks, wire.Block{
+				Tensor: blk.Tensor, Index: blk.Index, Values: b.result.DenseGrads[blk.Tensor][from : from+len(blk.Values)],
+			})
+		}
+	}
+}
+
+// fillTag builds the extra data (the tag) of the push to the home shard, which holds the job's statistics and metrics.
+// The tag carries the batch's outcomes, updates of learned state, event time and bad rows.
+func (b *batcher) fillTag() error {
+	outputs := b.m.Engine.Outputs()
+	b.outs = b.outs[:0]
+	for i := range b.in.N {
+		if found := b.result.Findings; found != nil {
+			b.outs = append(b.outs, progress.AnomalyOutcome(b.result.Predictions[i], b.result.Losses[i], found[i]))
+			continue
+		}
+		b.outs = append(b.outs, progress.NewOutcome(b.m.Spec.Label.Type, b.result.Predictions[i*outputs:(i+1)*outputs], b.in.Labels[i], b.result.Losses[i]))
+	}
+	b.tag.Outcomes = progress.AppendOutcomes(b.tag.Outcomes[:0], b.outs)
+	b.tag.Weights = progress.AppendWeights(b.tag.Weights[:0], b.in.Weights)
+	b.tag.Transforms = append(b.tag.Transforms[:0], b.result.Delta...)
+	if b.m.Plan.HasLearnedState() {
+		var err error
+		if b.tag.Transforms, err = b.m.Plan.AppendDeltaOf(b.tag.Transforms, b.ws, b.rec, b.in); err != nil {
+			return err
+		}
+	}
+	b.tag.EventMax = 0
+	if b.made {
+		b.tag.EventMax = b.newest
+	} else if b.in.N > 0 {
+		b.times = clearFutureTimes(b.m.Plan.Times(b.times, b.rec), b.arrived)
+		b.tag.EventMax = newestEventTime(b.m.Spec, b.times)
+	}
+	b.tag.Bad = append([]snapshot.BadRow(nil), b.bad...)
+	slices.SortFunc(b.tag.Bad, func(x, y snapshot.BadRow) int { return cmp.Compare(x.Offset, y.Offset) })
+	if b.o.log != nil {
+		b.o.in.lane.locateBadRows(b.tag.Bad)
+	}
+	b.peers[b.home].push.Tag = &b.tag
+	return nil
+}
+
+// push sends server i its part of the gradient. It may be called concurrently for different servers.
+func (b *batcher) push(ctx context.Context, i int) error {
+	if i < len(b.o.shared) && b.o.shared[i] != nil {
+		return b.o.shared[i].push(ctx, b.o.ps[i], &b.peers[i].push)
+	}
+	return b.o.ps[i].Push(ctx, &b.peers[i].push)
+}
