@@ -9,12 +9,12 @@
 // (wire.JudgeStatus) reports what the candidates wait for and the first row that the stream must
 // retain. A process that takes over a model needs only the store.
 //
-//	judge.go    follows jobs and members, and starts runs; scan.go finds models without a judge
-//	run.go      the loop for one model, and the interface of the two policies
-//	skip_versions.go   skips versions if too many wait
-//	recover.go  restores a run's state from the store
-//	operator_orders.go     promote and rollback; version_label.go has version labels
-//	status.go   lists and explains versions; status_report.go publishes a run's status
+//	judge.go            follows jobs and members, and starts runs; scan.go finds models without a judge
+//	run.go              the loop for one model, and the interface of the two policies
+//	skip_versions.go    skips versions if too many wait
+//	recover.go          restores a run's state from the store
+//	operator_orders.go  promote and rollback; version_label.go has version labels
+//	status.go           lists and explains versions; status_report.go publishes a run's status
 //
 //	internal/line    the policy of the default gate
 //	internal/book    the policy that tests each version separately

@@ -11,12 +11,12 @@
 //
 // The files:
 //
-//	trainer.go      leader election; members.go tracks live members, leadership.go takes over jobs, unfinished_work.go handles ended jobs with work left
-//	run.go          runs one job; step.go carries out its core's effects, owners.go lists the members that may own its parts
-//	generation.go   reasons for restarting from a cut; evaluation_cuts.go takes cuts in addition to those of the spec
-//	retention.go       the job's input logs; polling.go polls them, data_notices.go reports anomalies in their rows, lag.go measures lag
-//	commit.go       snapshots; damaged_snapshot.go handles damaged ones, garbage.go deletes old ones
-//	version.go      versions made from snapshots; delta.go has the changes between versions
-//	capabilities.go       the members that can compute a job; handover.go moves shards, shardload.go measures their load, missing_members.go tracks connectivity
-//	deadletter.go   dead letters
+//	trainer.go       leader election; members.go tracks live members, leadership.go takes over jobs, unfinished_work.go handles ended jobs with work left
+//	run.go           runs one job; step.go carries out its core's effects, owners.go lists the members that may own its parts
+//	generation.go    reasons for restarting from a cut; evaluation_cuts.go takes cuts in addition to those of the spec
+//	retention.go     the job's input logs; polling.go polls them, data_notices.go reports anomalies in their rows, lag.go measures lag
+//	commit.go        snapshots; damaged_snapshot.go handles damaged ones, garbage.go deletes old ones
+//	version.go       versions made from snapshots; delta.go has the changes between versions
+//	capabilities.go  the members that can compute a job; handover.go moves shards, shardload.go measures their load, missing_members.go tracks connectivity
+//	deadletter.go    dead letters
 package trainer

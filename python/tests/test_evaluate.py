@@ -117,6 +117,7 @@ def test_classes_and_words(client: tidemill.Client, topic: str) -> None:
     assert (column, word, got.classes[np.argmax(by_class)]) == ("text", "parcel", "shipping")
     assert np.sum([c for _, _, c in got.words[0]], axis=0) == pytest.approx(got.scores[0] - got.scores[1], abs=1e-4)
 
+
 @pytest.mark.parametrize("label", ["liked", "stars"])
 def test_ndcg_equals_scikit_learns(client: tidemill.Client, label: str) -> None:
     rng = np.random.default_rng(3)

@@ -6,10 +6,10 @@
 // trainer does so with real services, and the simulator (internal/dev/sim) with simulated services and
 // faults. A Core's fields are private, so production runs the same state transitions as the tests.
 //
-//	core.go     events, effects, leadership and restarts from a cut
-//	rounds.go   groups workers' offers into runs of rounds; cuts and their barriers
-//	planned_changes.go     changes to shards and partitions during training
+//	core.go             events, effects, leadership and restarts from a cut
+//	rounds.go           groups workers' offers into runs of rounds; cuts and their barriers
+//	planned_changes.go  changes to shards and partitions during training
 //	numeric_profile.go  the members whose numeric profile matches the job's
-//	placement.go    placement of shards and partitions; rebalance.go moves shards off busy servers
-//	badrow_budget.go   the limit on bad rows
+//	placement.go        placement of shards and partitions; rebalance.go moves shards off busy servers
+//	badrow_budget.go    the limit on bad rows
 package core

@@ -65,18 +65,33 @@ def adopt(folder: str) -> None:
 def learn(
     data: Any,
     *,
-    label: str,
+    label: str = "",
     model: str = "",
     task: str = "",
     ignore: Sequence[str] = (),
     seed: int = 1,
     progress: bool | None = None,
     delay: str | timedelta | None = None,
+    anomalies: bool = False,
+    by: str | Sequence[str] = (),
+    alerts: str | None = None,
     timeout: float | None = None,
 ) -> Learned:
     """Like `Client.learn`, on a node that starts and ends with this process. To keep the model, save or pickle it, or use a
     permanent node: `tidemill.connect(…).learn(…)`."""
-    return shared().learn(data, label=label, model=model, task=task, ignore=ignore, seed=seed, progress=progress, delay=delay)
+    return shared().learn(
+        data,
+        label=label,
+        model=model,
+        task=task,
+        ignore=ignore,
+        seed=seed,
+        progress=progress,
+        delay=delay,
+        anomalies=anomalies,
+        by=by,
+        alerts=alerts,
+    )
 
 
 class LocalNode:

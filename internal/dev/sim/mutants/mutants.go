@@ -21,21 +21,21 @@ var mutants = []mutant{
 	{"acknowledge before apply", []edit{{"ps/core/core.go",
 		`		c.apply(e, ev.Floor, false)
 		c.emit(Effect{Kind: Accept, ID: ev.ID})
-		c.applied()
+		c.afterPushesApplied()
 `, `		n := len(c.out)
 		c.apply(e, ev.Floor, false)
 		late := slices.Clone(c.out[n:])
 		c.out = c.out[:n]
 		c.emit(Effect{Kind: Accept, ID: ev.ID})
-		c.applied()
+		c.afterPushesApplied()
 		c.out = append(c.out, late...)
 `}}, nil, false},
 	{"no epoch check", []edit{{"ps/core/core.go",
-		`	if !c.has(ev) {
+		`	if !c.hasPartition(ev) {
 		return false
 	}
 	if ev.Epoch < c.epochs[ev.Partition] {`,
-		`	if !c.has(ev) {
+		`	if !c.hasPartition(ev) {
 		return false
 	}
 	if false {`}}, nil, false},
@@ -49,7 +49,7 @@ var mutants = []mutant{
 	{"manifest before blobs", []edit{{"trainer/core/core.go",
 		`			c.bar.marked[ev.Member] = true
 `, `			c.bar.marked[ev.Member] = true
-			c.written(ev)
+			c.handlePartWritten(ev)
 `}}, nil, false},
 	{"version before blobs", []edit{{"internal/snapshot/versionwrite.go",
 		`	if err := g.Wait(); err != nil {
@@ -61,22 +61,22 @@ var mutants = []mutant{
 	to.sums.finish()
 	for i, info := range blobs {`}}, nil, false},
 	{"marks outside the snapshot", []edit{
-		{"ps/core/core.go", `	c.ledger = make([]mark, len(ev.Epochs))
-`, `	c.grow(len(ev.Epochs) - 1)
+		{"ps/core/core.go", `	c.ledger = make([]ledgerEntry, len(ev.Epochs))
+`, `	c.growLedger(len(ev.Epochs) - 1)
 `},
-		{"ps/core/core.go", `		c.ledger[p] = mark{floor: next, next: next}
+		{"ps/core/core.go", `		c.ledger[p] = ledgerEntry{floor: next, next: next}
 `, `		if c.ledger[p].next < next {
-			c.ledger[p] = mark{floor: next, next: next}
+			c.ledger[p] = ledgerEntry{floor: next, next: next}
 		}
 `}}, nil, false},
 	{"successor without fence", []edit{{"worker/core/core.go",
 		`			if c.asked.wait == 0 {
-				c.join()`,
+				c.findResumePoint()`,
 		`			if c.asked.wait == c.cfg.PS-1 {
 				for i := range c.held {
 					c.held[i] = ev.Held
 				}
-				c.join()`}}, []string{"-closer", "w"}, false},
+				c.findResumePoint()`}}, []string{"-closer", "w"}, false},
 	// Catching this variant needs a commit that is delayed past a rewind. Only about one schedule in a hundred has
 	// that.
 	{"rewind without fence record", []edit{
@@ -90,7 +90,7 @@ var mutants = []mutant{
 	{"floor advanced too early", []edit{{"ps/core/core.go",
 		`	m.next = e.rng.Next
 `, `	m.next = e.rng.Next
-	m.trim(m.next)
+	m.raiseFloor(m.next)
 `}}, nil, false},
 	{"overlapping range skipped silently", []edit{{"ps/core/core.go",
 		`	return false, true
@@ -103,7 +103,7 @@ var mutants = []mutant{
 	{"serving an unpublished version", []edit{{"serving/core.go",
 		`	return rec.Version, true`, `	return rec.Version + 1, true`}}, nil, false},
 	{"duplicate push applied twice", []edit{{"ps/core/core.go",
-		`m.holds(ev.Range); applied {`, `m.holds(ev.Range); applied && ev.ID == 0 {`}}, nil, false},
+		`m.isApplied(ev.Range); applied {`, `m.isApplied(ev.Range); applied && ev.ID == 0 {`}}, nil, false},
 	{"torn round not noticed", []edit{
 		{"worker/core/core.go", `			if h.Applied > least {`, `			if h.Applied > least && c.phase == phaseNew {`},
 		{"ps/core/core.go", `	if c.staleness == 0 && ev.Round <= c.round {
@@ -141,7 +141,7 @@ var mutants = []mutant{
 		}
 	}
 	taken.Below`, `		for _, b := range r.Blobs {
-			if n, ok := folderOf(b, prefix); ok && n == r.Number {
+			if n, ok := snapshotNumberOf(b, prefix); ok && n == r.Number {
 				needed[b] = true
 			}
 		}
@@ -165,13 +165,13 @@ var mutants = []mutant{
 	{"optimizer step per push", []edit{{"ps/core/core.go",
 		`c.ledger[e.partition].floor, i+1 < len(c.gathered))`, `c.ledger[e.partition].floor, i < 0)`}}, []string{"-staleness", "0"}, false},
 	{"sequencer restarts at the generation's cut", []edit{{"trainer/core/lanes.go",
-		`	c.sequence(c.log.queue.Rank(), slices.Concat(at, all[len(at):]))`, `	c.sequence(c.log.queue.Rank(), all)`}}, nil, false},
+		`	c.startSequencer(c.log.queue.Rank(), slices.Concat(at, all[len(at):]))`, `	c.startSequencer(c.log.queue.Rank(), all)`}}, nil, false},
 	{"results of a former sequencer", []edit{{"trainer/core/lanes.go",
 		`ev.Number == m.sequencer {`, `ev.Number <= m.sequencer {`}}, nil, false},
 	{"regrant with the first run's span", []edit{{"trainer/core/rounds.go",
 		`			span, spans = spans[0], spans[1:]`, `			span = spans[0]`}}, nil, false},
 	{"merge ignores a starved partition", []edit{{"internal/order/merge.go",
-		`		if q.starved() {
+		`		if q.needsMoreRows() {
 			return
 		}
 `, ``}}, nil, false},
@@ -181,7 +181,7 @@ var mutants = []mutant{
 		`		for i, e := range c.gathered {`, `		slices.Reverse(c.gathered)
 		for i, e := range c.gathered {`}}, nil, false},
 	{"a lane misses the round's first row", []edit{{"internal/order/rounds.go",
-		`Share{Rows: s.Skip, Every: s.Every}`, `Share{Skip: 1, Rows: max(0, s.Skip-1), Every: s.Every}`}}, nil, false},
+		`LaneShare{Rows: s.Skip, Every: s.Every}`, `LaneShare{Skip: 1, Rows: max(0, s.Skip-1), Every: s.Every}`}}, nil, false},
 	{"lanes one round too stale", []edit{{"trainer/core/lanes.go",
 		`int64(c.cfg.Staleness)+1-c.unfinishedRounds()`, `int64(c.cfg.Staleness)+2-c.unfinishedRounds()`}}, []string{"-staleness", "2"}, false},
 	{"lanes keep their epochs when the topic grows", []edit{{"trainer/core/lanes.go",
@@ -201,10 +201,10 @@ var mutants = []mutant{
 	{"gate: the baseline never gives way again", []edit{{"judge/gate/line_losses.go",
 		`debtShare*s.Debt`, `1e9*s.Debt`}}, gateTest, true},
 	{"gate: a worse challenger takes over", []edit{{"judge/gate/challenger.go",
-		`		own := nats(losses[row])`, `		own := nats(losses[row]) / 4`}}, gateTest, true},
+		`		own := nats(losses[row])`, `		own := natConverter(losses[row]) / 4`}}, gateTest, true},
 	{"gate: rows are scored by the first version for good", []edit{{"judge/internal/line/line.go",
-		`	p.heads = append(p.heads, head{newest, from, p.cutOf(newest)})`, `	if len(p.heads) == 0 {
-		p.heads = append(p.heads, head{newest, from, p.cutOf(newest)})
+		`	p.heads = append(p.heads, scoringVersion{newest, from, p.cutOf(newest)})`, `	if len(p.heads) == 0 {
+		p.heads = append(p.heads, scoringVersion{newest, from, p.cutOf(newest)})
 	}`}}, gateTest, true},
 }
 
