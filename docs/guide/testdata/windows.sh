@@ -1,0 +1,1 @@
+go run examples/fraud/gen.go 2000 > payments.csv
