@@ -20,7 +20,7 @@ import (
 )
 
 // This file projects the rate of a job on many machines from the CPU time and the bytes of each of its processes on this
-// one. docs/design/measuring.md#projections explains the method.
+// one. bench/README.md#projections explains the method.
 
 const (
 	// The projected network has links of 10 Gbit/s and round trips of 0.5 ms.
