@@ -60,5 +60,5 @@ func (s *ServedLoss) String() string {
 	if s.Of == OfConstant {
 		return fmt.Sprintf("%s %.4g %s; the baseline serves, and the job's versions would have had %.4g", u.Name(), u.ConvertLoss(s.Loss), s.Basis(), u.ConvertLoss(s.VersionsLoss))
 	}
-	return fmt.Sprintf("%s %.4g, baseline %.4g (ratio %.3f), %s", u.Name(), u.ConvertLoss(s.Loss), u.ConvertLoss(s.Baseline), u.Ratio(s.Ratio()), s.Basis())
+	return fmt.Sprintf("%s %.4g, baseline %.4g (ratio %.3f), %s", u.Name(), u.ConvertLoss(s.Loss), u.ConvertLoss(s.Baseline), u.ConvertLossRatio(s.Ratio()), s.Basis())
 }

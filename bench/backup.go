@@ -60,10 +60,10 @@ func Backup(ctx context.Context, cfg BackupConfig) (*BackupResult, error) {
 	run := ChaosConfig{
 		Binary: cfg.Binary, Dir: cfg.Dir, Seed: 1, Rate: cfg.Rate, Events: cfg.Events,
 		Lasts:  time.Duration(2*cfg.Pairs)*cfg.Period + backupSpare,
-		steady: &countsSpec{batch: 64, every: "3s"},
+		steady: &countingJobSettings{batch: 64, every: "3s"},
 	}
 	var err error
-	res.Run, err = chaosWith(ctx, run, func(c *chaos, ctx context.Context, prog *progressTracker) {
+	res.Run, err = runChaosWithInjector(ctx, run, func(c *chaosRun, ctx context.Context, prog *progressTracker) {
 		ctx, cancel := context.WithTimeout(ctx, run.Lasts+c.cfg.Patient)
 		defer cancel()
 		err := res.measure(ctx, c, &cfg)
@@ -83,7 +83,7 @@ func Backup(ctx context.Context, cfg BackupConfig) (*BackupResult, error) {
 const backupSpare = 30 * time.Second
 
 // measure alternates periods without and with a backup.
-func (res *BackupResult) measure(ctx context.Context, c *chaos, cfg *BackupConfig) error {
+func (res *BackupResult) measure(ctx context.Context, c *chaosRun, cfg *BackupConfig) error {
 	var took []time.Duration
 	retry.Sleep(ctx, cfg.Period/2) // let the job catch up with the rows that were appended before it started
 	for i := range 2 * cfg.Pairs {
@@ -91,7 +91,7 @@ func (res *BackupResult) measure(ctx context.Context, c *chaos, cfg *BackupConfi
 		if err != nil {
 			return err
 		}
-		into, began, cpu := &res.Without, time.Now(), c.fleet.cpu()+process.ChildSeconds()
+		into, began, cpu := &res.Without, time.Now(), c.fleet.totalCPUSeconds()+process.ChildSeconds()
 		if i%2 == 1 {
 			t, err := c.backUp(ctx)
 			if err != nil {
@@ -109,7 +109,7 @@ func (res *BackupResult) measure(ctx context.Context, c *chaos, cfg *BackupConfi
 		}
 		into.Seconds += time.Since(began).Seconds()
 		into.Rows += now - rows
-		into.CPUSeconds += c.fleet.cpu() + process.ChildSeconds() - cpu
+		into.CPUSeconds += c.fleet.totalCPUSeconds() + process.ChildSeconds() - cpu
 	}
 	res.Backups, res.BackupSeconds = len(took), spreadOf(took)
 	return nil

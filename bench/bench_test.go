@@ -73,9 +73,9 @@ func TestPlan(t *testing.T) {
 
 // The jobs that the benchmarks generate are valid specs.
 func TestSpecs(t *testing.T) {
-	old := countsSpec{staleness: -1, batch: 8, every: "400 rows"}
-	lanes, unordered := countsSpec{batch: 8, every: "1s", lanes: 3}, countsSpec{batch: 1, every: "1s", unordered: true}
-	for _, text := range []string{old.yaml(), lanes.yaml(), lanes.likesYAML(), unordered.yaml(), unordered.likesYAML(), recoverySpec()} {
+	old := countingJobSettings{staleness: -1, batch: 8, every: "400 rows"}
+	lanes, unordered := countingJobSettings{batch: 8, every: "1s", lanes: 3}, countingJobSettings{batch: 1, every: "1s", unordered: true}
+	for _, text := range []string{old.yaml(), lanes.yaml(), lanes.likedLabelJobYAML(), unordered.yaml(), unordered.likedLabelJobYAML(), recoverySpec()} {
 		if _, err := spec.Parse([]byte(text), "job.yaml"); err != nil {
 			t.Errorf("%v in\n%s", err, text)
 		}
@@ -84,7 +84,7 @@ func TestSpecs(t *testing.T) {
 
 func TestWriteCounts(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "rows.csv")
-	if err := writeCounts(name, 50, rand.New(rand.NewPCG(1, 1))); err != nil {
+	if err := writeCountingJobCSV(name, 50, rand.New(rand.NewPCG(1, 1))); err != nil {
 		t.Fatal(err)
 	}
 	data, err := os.ReadFile(name)
@@ -213,11 +213,11 @@ func TestProgress(t *testing.T) {
 
 // The last working replica never gets a fault, and no node gets two faults at once.
 func TestTake(t *testing.T) {
-	c := &chaos{busy: map[string]bool{}, fleet: &fleet{nodes: []*fleetNode{{name: "serving1", role: node.RoleServing}, {name: "serving2", role: node.RoleServing}}}}
+	c := &chaosRun{busy: map[string]bool{}, fleet: &fleet{nodes: []*fleetNode{{name: "serving1", role: node.RoleServing}, {name: "serving2", role: node.RoleServing}}}}
 	if !c.reserveNode("serving1", node.RoleServing) || c.reserveNode("serving2", node.RoleServing) || c.reserveNode("serving1", node.RoleServing) {
 		t.Error("both replicas are hit at once")
 	}
-	if c.reserveAll() {
+	if c.reserveNonReplicaNodes() {
 		t.Error("everybody is taken while a replica is hit")
 	}
 	c.releaseNodes("serving1")

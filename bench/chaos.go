@@ -47,7 +47,7 @@ type ChaosConfig struct {
 
 	// steady, if set, is the job to run. The run then measures performance, with one process per role and no
 	// size-limited disk. If steady is nil, the job is drawn from the seed.
-	steady *countsSpec
+	steady *countingJobSettings
 }
 
 // Event is a progress message from a run.
@@ -116,12 +116,12 @@ func spreadOf(d []time.Duration) Spread {
 	return Spread{len(d), mid.Seconds(), d[len(d)-1].Seconds()}
 }
 
-// chaos holds the state of one run of Chaos.
-type chaos struct {
-	inject  func(*chaos, context.Context, *progressTracker)
+// chaosRun holds the state of one run of Chaos.
+type chaosRun struct {
+	inject  func(*chaosRun, context.Context, *progressTracker)
 	cfg     ChaosConfig
 	fleet   *fleet
-	spec    countsSpec
+	spec    countingJobSettings
 	jobs    []string  // the YAML of each job
 	queries querySpec // the requests that clients send
 	rows    int
@@ -154,11 +154,11 @@ const countsPartitions = 4
 // Chaos runs a cluster under faults and checks its results. An error means that the run produced no result. If the
 // cluster misbehaved, the error is nil and the result's Passed method returns false.
 func Chaos(ctx context.Context, cfg ChaosConfig) (*ChaosResult, error) {
-	return chaosWith(ctx, cfg, (*chaos).injectFaults)
+	return runChaosWithInjector(ctx, cfg, (*chaosRun).injectFaults)
 }
 
-// chaosWith is like Chaos, but calls inject to inject the faults.
-func chaosWith(ctx context.Context, cfg ChaosConfig, inject func(*chaos, context.Context, *progressTracker)) (*ChaosResult, error) {
+// runChaosWithInjector is like Chaos, but calls inject to inject the faults.
+func runChaosWithInjector(ctx context.Context, cfg ChaosConfig, inject func(*chaosRun, context.Context, *progressTracker)) (*ChaosResult, error) {
 	if cfg.Binary == "" || cfg.Dir == "" {
 		return nil, tidemill.Invalid("the program or the directory is missing", "set Binary and Dir")
 	}
@@ -167,15 +167,15 @@ func chaosWith(ctx context.Context, cfg ChaosConfig, inject func(*chaos, context
 	setDefault(&cfg.Patient, 4*time.Minute)
 	setDefault(&cfg.Rate, 300)
 	r := rand.New(rand.NewPCG(cfg.Seed, 1))
-	c := &chaos{
+	c := &chaosRun{
 		inject: inject, cfg: cfg, busy: map[string]bool{}, cutOff: map[string]string{}, recovered: map[string][]time.Duration{}, began: time.Now(),
-		spec: countsSpec{
+		spec: countingJobSettings{
 			staleness: []int{0, 0, 2, -1}[r.IntN(4)], batch: []int{1, 8}[r.IntN(2)],
 			every: []string{"400 rows", "1500 rows", "1s", "3s"}[r.IntN(4)],
 		},
 	}
 	rounds := rand.New(rand.NewPCG(cfg.Seed, 3))
-	c.spec.drawRounds(rounds)
+	c.spec.drawLanesAndOrder(rounds)
 	if cfg.steady != nil {
 		c.spec = *cfg.steady
 	}
@@ -202,7 +202,7 @@ func chaosWith(ctx context.Context, cfg ChaosConfig, inject func(*chaos, context
 		}
 	}
 	var err error
-	if c.slow, err = slowKindsOf(&cfg, faultnet.Available()); err != nil {
+	if c.slow, err = enabledSlowFaultKinds(&cfg, faultnet.Available()); err != nil {
 		return nil, err
 	}
 	c.fleet, err = newFleet(cfg.Binary, cfg.Dir, cfg.Seed, nodes, true)
@@ -212,18 +212,18 @@ func chaosWith(ctx context.Context, cfg ChaosConfig, inject func(*chaos, context
 	defer c.fleet.close()
 	c.fleet.externalStream = cfg.Stream
 	if cfg.Store != "" {
-		if c.fleet.store, err = folderOf(cfg.Store, fmt.Sprintf("chaos-%d-%s", cfg.Seed, crand.Text())); err != nil {
+		if c.fleet.store, err = storeFolderURL(cfg.Store, fmt.Sprintf("chaos-%d-%s", cfg.Seed, crand.Text())); err != nil {
 			return nil, err
 		}
 	}
 	// The event log is stored with the logs of the processes and uses the same clock.
-	if c.events, err = os.Create(c.fleet.logName("events")); err != nil {
+	if c.events, err = os.Create(c.fleet.logFilePath("events")); err != nil {
 		return nil, err
 	}
 	defer c.events.Close()
 	// Only half of the runs use the small disk, so that the other half test the real file system.
 	if (r.IntN(2) == 0 || slices.Contains(cfg.Kinds, faultFull) || slices.Contains(cfg.Kinds, faultExpire)) && cfg.Stream == "" && cfg.steady == nil {
-		c.smallDisk(ctx)
+		c.setUpFillableDisk(ctx)
 	}
 	err = c.run(ctx, r)
 	if c.fleet.disk != nil && (err != nil || !c.res.Passed()) {
@@ -242,14 +242,14 @@ func chaosWith(ctx context.Context, cfg ChaosConfig, inject func(*chaos, context
 
 // chooseJobs sets the jobs of the run and the clients' requests. In a third of the runs the clients query a job with
 // the oldest learning rules (edition 0), so that jobs with old and new rules share a cluster.
-func (c *chaos) chooseJobs(r *rand.Rand) {
-	c.jobs, c.queries = []string{c.spec.yaml()}, countsQueries(int64(c.rows))
+func (c *chaosRun) chooseJobs(r *rand.Rand) {
+	c.jobs, c.queries = []string{c.spec.yaml()}, countingJobRequests(int64(c.rows))
 	switch {
 	case c.spec.usesEdition0():
 	case r.IntN(3) == 0:
 		c.jobs, c.queries.model = append(c.jobs, c.spec.edition0YAML(servedJob)), servedJob
 	default:
-		c.jobs, c.queries = append(c.jobs, c.spec.likesYAML()), likesQueries(int64(c.rows))
+		c.jobs, c.queries = append(c.jobs, c.spec.likedLabelJobYAML()), likedLabelJobRequests(int64(c.rows))
 	}
 }
 
@@ -260,7 +260,7 @@ func setDefault[T comparable](v *T, def T) {
 	}
 }
 
-func (c *chaos) logf(format string, args ...any) {
+func (c *chaosRun) logf(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := Event{time.Since(c.began), fmt.Sprintf(format, args...)}
@@ -273,7 +273,7 @@ func (c *chaos) logf(format string, args ...any) {
 }
 
 // recordViolation records a violation, which makes the run fail.
-func (c *chaos) recordViolation(format string, args ...any) {
+func (c *chaosRun) recordViolation(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	c.logf("PROBLEM: %s", text)
 	c.mu.Lock()
@@ -284,9 +284,9 @@ func (c *chaos) recordViolation(format string, args ...any) {
 }
 
 // run starts the cluster, injects the faults, finishes the job and checks the results.
-func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
+func (c *chaosRun) run(ctx context.Context, r *rand.Rand) error {
 	c.file = filepath.Join(c.cfg.Dir, "rows.csv")
-	if err := writeCounts(c.file, c.rows, r); err != nil {
+	if err := writeCountingJobCSV(c.file, c.rows, r); err != nil {
 		return fmt.Errorf("the rows cannot be written: %w", err)
 	}
 	up, cancel := context.WithTimeout(ctx, c.cfg.Patient)
@@ -307,7 +307,7 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 	for _, s := range c.fleet.withRole(node.RoleServing) {
 		addrs = append(addrs, s.grpc.Inside)
 	}
-	load, err := newLoad(addrs, c.queries)
+	load, err := newLoadGenerator(addrs, c.queries)
 	if err != nil {
 		return err
 	}
@@ -328,7 +328,7 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 	watchers.Go(func() { c.superviseProcesses(asking) })
 	c.inject(c, ctx, prog)
 	c.logf("no more faults")
-	err = c.finish(ctx, prog)
+	err = c.awaitTrainedAndEndJob(ctx, prog)
 	quiet()
 	clients.Wait()
 	watchers.Wait()
@@ -337,7 +337,7 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 	}
 	requests, retried, failed, versions, problems := load.totals()
 	c.res.Requests, c.res.RequestsRetried, c.res.RequestsFailed, c.res.Versions = requests, retried, failed, len(versions)
-	c.res.RequestsDuringRestore = load.excusedTotal()
+	c.res.RequestsDuringRestore = load.allowedFailureCount()
 	for _, p := range problems {
 		c.recordViolation("%s", p)
 	}
@@ -351,14 +351,14 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 }
 
 // startCluster starts all nodes, the producer and the jobs.
-func (c *chaos) startCluster(ctx context.Context) error {
-	if err := c.fleet.start(ctx, c.fleet.nodes[0]); err != nil {
+func (c *chaosRun) startCluster(ctx context.Context) error {
+	if err := c.fleet.launchAndAwaitReady(ctx, c.fleet.nodes[0]); err != nil {
 		return err
 	}
 	if err := c.fleet.startAll(ctx); err != nil {
 		return err
 	}
-	if err := c.produce(); err != nil {
+	if err := c.startProducer(); err != nil {
 		return err
 	}
 	for i, text := range c.jobs {
@@ -366,11 +366,11 @@ func (c *chaos) startCluster(ctx context.Context) error {
 			return err
 		}
 	}
-	return c.submitCompanions(ctx)
+	return c.submitSideJobs(ctx)
 }
 
 // submit writes a job's file and submits it as soon as its topic exists.
-func (c *chaos) submit(ctx context.Context, file, text string, flags ...string) error {
+func (c *chaosRun) submit(ctx context.Context, file, text string, flags ...string) error {
 	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 		return err
 	}
@@ -386,8 +386,8 @@ func (c *chaos) submit(ctx context.Context, file, text string, flags ...string) 
 	}
 }
 
-// produce starts the producer. It resumes from the point where an earlier producer was killed.
-func (c *chaos) produce(flags ...string) error {
+// startProducer starts the producer. It resumes from the point where an earlier producer was killed.
+func (c *chaosRun) startProducer(flags ...string) error {
 	args := append([]string{
 		"produce", countsTopic, c.file, "--partitions", fmt.Sprint(countsPartitions), "--no-check", "--json",
 		"--stream-url", c.fleet.streamURL(),
@@ -395,7 +395,7 @@ func (c *chaos) produce(flags ...string) error {
 	if len(flags) == 0 {
 		args = append(args, "--rate", fmt.Sprint(c.cfg.Rate))
 	}
-	logs, err := os.OpenFile(c.fleet.logName(roleProducer), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	logs, err := os.OpenFile(c.fleet.logFilePath(roleProducer), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
 		return err
 	}
@@ -414,7 +414,7 @@ func (c *chaos) produce(flags ...string) error {
 }
 
 // superviseProcesses reports processes that exit unexpectedly and restarts them, as a supervisor would.
-func (c *chaos) superviseProcesses(ctx context.Context) {
+func (c *chaosRun) superviseProcesses(ctx context.Context) {
 	for retry.Sleep(ctx, 200*time.Millisecond) {
 		for _, s := range c.fleet.nodes {
 			p, _, up := s.process()
@@ -439,13 +439,13 @@ func (c *chaos) superviseProcesses(ctx context.Context) {
 				c.recordViolation("%v", err)
 			}
 		}
-		c.watchProducer()
+		c.restartFailedProducer()
 	}
 }
 
-// watchProducer restarts the producer if it has exited with an error. That happens when the stream is unavailable for
+// restartFailedProducer restarts the producer if it has exited with an error. That happens when the stream is unavailable for
 // longer than the producer's timeout.
-func (c *chaos) watchProducer() {
+func (c *chaosRun) restartFailedProducer() {
 	c.mu.Lock()
 	p, busy := c.producer, c.busy[roleProducer] || c.ending
 	c.mu.Unlock()
@@ -461,28 +461,28 @@ func (c *chaos) watchProducer() {
 		return
 	}
 	c.logf("      the producer gave up, and is started again: %s", p.Tail(1))
-	if err := c.produce(); err != nil {
+	if err := c.startProducer(); err != nil {
 		c.recordViolation("cannot restart the producer: %v", err)
 	}
 }
 
-// finish waits until the producer has appended all rows and the job has trained them, and then ends the job.
-func (c *chaos) finish(ctx context.Context, prog *progressTracker) error {
-	if err := c.produceAll(ctx); err != nil {
+// awaitTrainedAndEndJob waits until the producer has appended all rows and the job has trained them, and then ends the job.
+func (c *chaosRun) awaitTrainedAndEndJob(ctx context.Context, prog *progressTracker) error {
+	if err := c.healAndProduceRest(ctx); err != nil {
 		return err
 	}
 	c.logf("all rows are acknowledged")
 	if err := prog.awaitTrained(ctx, int64(c.rows), c.cfg.Patient); err != nil {
 		return err
 	}
-	if err := c.othersTrained(ctx); err != nil {
+	if err := c.awaitOtherJobsTrained(ctx); err != nil {
 		return err
 	}
 	return c.endJob(ctx)
 }
 
-// produceAll heals the network, restarts all stopped processes, and lets the producer append the remaining rows.
-func (c *chaos) produceAll(ctx context.Context) error {
+// healAndProduceRest heals the network, restarts all stopped processes, and lets the producer append the remaining rows.
+func (c *chaosRun) healAndProduceRest(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patient)
 	defer cancel()
 	if c.fleet.net != nil {
@@ -494,11 +494,11 @@ func (c *chaos) produceAll(ctx context.Context) error {
 	c.mu.Lock()
 	c.ending = true
 	c.mu.Unlock()
-	return c.endProducer(ctx)
+	return c.runProducerToEnd(ctx)
 }
 
 // endJob finishes the job, which has trained all rows, and checks its example count.
-func (c *chaos) endJob(ctx context.Context) error {
+func (c *chaosRun) endJob(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patient)
 	defer cancel()
 	want := int64(c.rows)
@@ -532,7 +532,7 @@ func (c *chaos) endJob(ctx context.Context) error {
 
 // awaitFinalSnapshot waits until a snapshot holds all rows. Until then, a restart of the job from its last snapshot can undo
 // rows that were already applied.
-func (c *chaos) awaitFinalSnapshot(ctx context.Context, want int64) error {
+func (c *chaosRun) awaitFinalSnapshot(ctx context.Context, want int64) error {
 	for n := 1; ; n++ {
 		// Without new rows the next snapshot may never be due, so request a savepoint. The loop repeats a request that
 		// fails.
@@ -553,8 +553,8 @@ func (c *chaos) awaitFinalSnapshot(ctx context.Context, want int64) error {
 	}
 }
 
-// endProducer runs the producer without a rate limit until it has appended all rows.
-func (c *chaos) endProducer(ctx context.Context) error {
+// runProducerToEnd runs the producer without a rate limit until it has appended all rows.
+func (c *chaosRun) runProducerToEnd(ctx context.Context) error {
 	for {
 		c.mu.Lock()
 		p := c.producer
@@ -567,7 +567,7 @@ func (c *chaos) endProducer(ctx context.Context) error {
 		default:
 			p.Kill()
 		}
-		if err := c.produce("--rate", "0"); err != nil {
+		if err := c.startProducer("--rate", "0"); err != nil {
 			return err
 		}
 		c.mu.Lock()
@@ -589,7 +589,7 @@ func (c *chaos) endProducer(ctx context.Context) error {
 
 // verifySnapshots stops the cluster and compares the snapshots in its store with the rows in its stream. The argument a is the
 // job's record.
-func (c *chaos) verifySnapshots(ctx context.Context, a *tidemill.Assignment, answered []int64) error {
+func (c *chaosRun) verifySnapshots(ctx context.Context, a *tidemill.Assignment, answered []int64) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patient)
 	defer cancel()
 	schema, err := model.DecodeSchema(a.Schema)
@@ -626,7 +626,7 @@ func (c *chaos) verifySnapshots(ctx context.Context, a *tidemill.Assignment, ans
 	}
 	defer bucket.Close()
 	if l != nil {
-		a, err := l.audit(ctx, bucket)
+		a, err := l.verifyAllSnapshots(ctx, bucket)
 		c.res.Snapshots, c.res.SnapshotsChecked = a.snapshots, a.checked
 		if err != nil {
 			exact = false
@@ -638,7 +638,7 @@ func (c *chaos) verifySnapshots(ctx context.Context, a *tidemill.Assignment, ans
 		}
 	}
 	if len(c.companions) > 0 {
-		if err := c.checkSharedPages(ctx, bucket); err != nil {
+		if err := c.checkSharedWindowPages(ctx, bucket); err != nil {
 			exact = false
 			c.recordViolation("job %s: %v", sharedJob, err)
 		}
@@ -655,8 +655,8 @@ func (c *chaos) verifySnapshots(ctx context.Context, a *tidemill.Assignment, ans
 	return nil
 }
 
-// folderOf returns the URL of a folder in the store at a URL.
-func folderOf(store, name string) (string, error) {
+// storeFolderURL returns the URL of a folder in the store at a URL.
+func storeFolderURL(store, name string) (string, error) {
 	u, err := url.Parse(store)
 	if err != nil || u.Host == "" && (u.Scheme != "file" || u.Path == "") {
 		return "", tidemill.Invalid("the store's URL has no bucket name", "give s3://BUCKET?…, gs://BUCKET or file:///DIRECTORY")
@@ -664,8 +664,8 @@ func folderOf(store, name string) (string, error) {
 	return u.JoinPath(name).String(), nil
 }
 
-// smallDisk gives the stream node a disk that faults can fill, if the system allows it.
-func (c *chaos) smallDisk(ctx context.Context) {
+// setUpFillableDisk gives the stream node a disk that faults can fill, if the system allows it.
+func (c *chaosRun) setUpFillableDisk(ctx context.Context) {
 	d, err := newDisk(ctx, c.fleet.dataDir(c.fleet.nodes[0].name))
 	if err != nil {
 		c.logf("skipping full-disk faults, because this system does not allow a private mount: %v", err)
@@ -676,14 +676,14 @@ func (c *chaos) smallDisk(ctx context.Context) {
 
 // exitedOnFullDisk reports whether p ran while the disk was full and logged a full disk as its reason for exiting. A
 // node that cannot write drains before it exits, so the disk may have free space again by then.
-func (c *chaos) exitedOnFullDisk(p *launch.ChildNode) bool {
+func (c *chaosRun) exitedOnFullDisk(p *launch.ChildNode) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return p == c.sawFull && strings.Contains(p.Tail(1), "disk is full")
 }
 
 // isFull reports whether a node's disk is full, in which case its process is allowed to exit.
-func (c *chaos) isFull(s *fleetNode) bool {
+func (c *chaosRun) isFull(s *fleetNode) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.full && s.role == node.RoleStream

@@ -43,8 +43,8 @@ const (
 	servedJob  = "served"
 )
 
-// countsSpec holds the training settings of the counting job.
-type countsSpec struct {
+// countingJobSettings holds the training settings of the counting job.
+type countingJobSettings struct {
 	staleness int
 	batch     int    // rows per batch; every partition gets a multiple of this number
 	every     string // interval between snapshots
@@ -53,19 +53,19 @@ type countsSpec struct {
 	unordered bool   // true if train.order is off
 }
 
-// drawRounds randomly chooses train.lanes and train.order for a job with the learning rules of edition 3. With most
+// drawLanesAndOrder randomly chooses train.lanes and train.order for a job with the learning rules of edition 3. With most
 // choices, a training round combines several gradient pushes.
-func (c *countsSpec) drawRounds(r *rand.Rand) {
+func (c *countingJobSettings) drawLanesAndOrder(r *rand.Rand) {
 	c.lanes = []int{0, 1, 2, 3, countsPartitions, 6}[r.IntN(6)]
 	c.unordered = c.lanes == 0
 }
 
 // usesEdition0 reports whether the job uses the oldest learning rules, edition 0. Otherwise it uses edition 3.
-func (c countsSpec) usesEdition0() bool { return c.lanes == 0 && !c.unordered }
+func (c countingJobSettings) usesEdition0() bool { return c.lanes == 0 && !c.unordered }
 
 // fullRoundsYAML returns the YAML settings that give training rounds their full size from the first row on. They belong in the
 // train section of a job with the learning rules of edition 3.
-func (c countsSpec) fullRoundsYAML() string {
+func (c countingJobSettings) fullRoundsYAML() string {
 	if c.unordered {
 		return fmt.Sprintf("order: 'off', batch: %d, first_batch: %[1]d", c.batch)
 	}
@@ -73,7 +73,7 @@ func (c countsSpec) fullRoundsYAML() string {
 }
 
 // yaml returns the counting job.
-func (c countsSpec) yaml() string {
+func (c countingJobSettings) yaml() string {
 	if c.usesEdition0() {
 		return c.edition0YAML(countsJob)
 	}
@@ -93,9 +93,9 @@ gate: {mode: off}
 `, countsJob, countsTopic, countsStep, c.fullRoundsYAML(), c.staleness, c.every, cmp.Or(c.keep, 100_000))
 }
 
-// likesYAML returns a job that predicts the column "liked" from a row's key. The job has the default gate and the
+// likedLabelJobYAML returns a job that predicts the column "liked" from a row's key. The job has the default gate and the
 // learning rules of edition 3.
-func (c countsSpec) likesYAML() string {
+func (c countingJobSettings) likedLabelJobYAML() string {
 	return fmt.Sprintf(`model: %s
 rules: 3
 stream: {topic: %s, from: earliest}
@@ -110,7 +110,7 @@ gate: {margin: 0.01, alpha: 0.01, min_examples: 100}
 }
 
 // edition0YAML returns the YAML of the counting job with the oldest learning rules (edition 0), under the given name.
-func (c countsSpec) edition0YAML(job string) string {
+func (c countingJobSettings) edition0YAML(job string) string {
 	return fmt.Sprintf(`model: %s
 rules: 0
 stream: {topic: %s, from: earliest}
@@ -125,10 +125,10 @@ gate: {margin: 0.01, alpha: 0.01, min_examples: 100}
 `, job, countsTopic, c.batch, c.batch, c.batch, c.staleness, c.every, cmp.Or(c.keep, 100_000))
 }
 
-// writeCounts writes rows for the counting job to a CSV file. They have the ids 0 to rows−1, timestamps one second
+// writeCountingJobCSV writes rows for the counting job to a CSV file. They have the ids 0 to rows−1, timestamps one second
 // apart, and random keys. The column liked is 1 in 90 % of the rows with a key in the lower half, and in 10 % of the
 // others.
-func writeCounts(name string, rows int, r *rand.Rand) (err error) {
+func writeCountingJobCSV(name string, rows int, r *rand.Rand) (err error) {
 	out, err := os.Create(name)
 	if err != nil {
 		return err
@@ -151,9 +151,9 @@ func writeCounts(name string, rows int, r *rand.Rand) (err error) {
 	return w.Flush()
 }
 
-// countsQueries returns requests for rows whose ids are below the given limit. Every version of the counting job of
+// countingJobRequests returns requests for rows whose ids are below the given limit. Every version of the counting job of
 // edition 0 must predict whole numbers, no larger than three times the maximum number of rows.
-func countsQueries(most int64) querySpec {
+func countingJobRequests(most int64) querySpec {
 	columns := []string{"id", "key"}
 	limits := []int64{most, countsKeys}
 	return querySpec{
@@ -175,10 +175,10 @@ func countsQueries(most int64) querySpec {
 	}
 }
 
-// likesQueries returns prediction requests for the job that likesYAML defines, with row ids below the given limit. The
+// likedLabelJobRequests returns prediction requests for the job that likedLabelJobYAML defines, with row ids below the given limit. The
 // predictions must be probabilities.
-func likesQueries(most int64) querySpec {
-	q := countsQueries(most)
+func likedLabelJobRequests(most int64) querySpec {
+	q := countingJobRequests(most)
 	q.model = servedJob
 	q.check = func(a oipclient.Answer, rows int) string {
 		if len(a.Predictions) != rows || slices.ContainsFunc(a.Predictions, func(p float32) bool { return !(p > 0 && p < 1) }) {

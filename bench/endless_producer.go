@@ -33,7 +33,7 @@ const (
 	endlessText  = 32_000 // bytes of text per row
 )
 
-var endlessJob = countsSpec{batch: endlessBlock, every: "1s", keep: 3}.yaml()
+var endlessJob = countingJobSettings{batch: endlessBlock, every: "1s", keep: 3}.yaml()
 
 var endlessSchema = arrow.NewSchema([]arrow.Field{
 	{Name: "id", Type: arrow.PrimitiveTypes.Int64}, {Name: "key", Type: arrow.PrimitiveTypes.Int64},
@@ -56,8 +56,8 @@ type endlessProducer struct {
 	refused int64               // number of appends refused for lack of space; guarded by mu
 }
 
-// newEndless creates the topic and its producer. The caller must close the result.
-func newEndless(ctx context.Context, url string, cfg SmallDiskConfig) (*endlessProducer, error) {
+// newEndlessProducer creates the topic and its producer. The caller must close the result.
+func newEndlessProducer(ctx context.Context, url string, cfg SmallDiskConfig) (*endlessProducer, error) {
 	nc, err := broker.Dial(ctx, url, broker.DialConfig{Name: "rows"})
 	if err != nil {
 		return nil, err
@@ -90,7 +90,7 @@ func (e *endlessProducer) close() {
 // writers do not wait for a dead node.
 func (e *endlessProducer) start(ctx context.Context) {
 	for p := range endlessParts {
-		e.writers.Go(func() { e.write(ctx, p) })
+		e.writers.Go(func() { e.appendBlocksUntilStopped(ctx, p) })
 	}
 }
 
@@ -107,13 +107,13 @@ func (e *endlessProducer) totals() (rows, bytes, refused int64) {
 	return e.rows, e.rows * endlessText, e.refused
 }
 
-// write appends blocks of rows to partition p. If an append is refused or its outcome is unknown, write repeats it with
+// appendBlocksUntilStopped appends blocks of rows to partition p. If an append is refused or its outcome is unknown, write repeats it with
 // the same idempotency key.
-func (e *endlessProducer) write(ctx context.Context, p int) {
+func (e *endlessProducer) appendBlocksUntilStopped(ctx context.Context, p int) {
 	began := time.Now()
 	for n := 0; ; n++ {
 		first := (n*endlessParts + p) * endlessBlock
-		block := e.block(first)
+		block := e.buildRowBlock(first)
 		for !e.append(ctx, p, n, block) {
 			if !retry.Sleep(ctx, smallWait) {
 				block.Release()
@@ -155,8 +155,8 @@ func (e *endlessProducer) append(ctx context.Context, p, n int, block arrow.Reco
 	return err == nil
 }
 
-// block builds the rows [first, first+endlessBlock).
-func (e *endlessProducer) block(first int) arrow.RecordBatch {
+// buildRowBlock builds the rows [first, first+endlessBlock).
+func (e *endlessProducer) buildRowBlock(first int) arrow.RecordBatch {
 	b := array.NewRecordBuilder(memory.DefaultAllocator, endlessSchema)
 	defer b.Release()
 	for i := first; i < first+endlessBlock; i++ {
@@ -173,7 +173,7 @@ func (e *endlessProducer) block(first int) arrow.RecordBatch {
 }
 
 // verifyLastSnapshot compares the last snapshot with the acknowledged rows.
-func (s *smallDisk) verifyLastSnapshot(ctx context.Context, rows *endlessProducer) error {
+func (s *smallDiskRun) verifyLastSnapshot(ctx context.Context, rows *endlessProducer) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Patient)
 	defer cancel()
 	bucket, err := fileblob.Open(filepath.Join(s.dataDir(), "store"), fileblob.Options{})
@@ -224,7 +224,7 @@ func (e *endlessProducer) verifyCounts(ctx context.Context, m *snapshot.Manifest
 			return ctx.Err()
 		}
 		var in engine.Inputs
-		block := e.block(first)
+		block := e.buildRowBlock(first)
 		err := compiled.Plan.Sparse(w, &in, block, nil)
 		block.Release()
 		if err != nil {

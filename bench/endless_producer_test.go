@@ -34,7 +34,7 @@ func TestEndlessIsCounted(t *testing.T) {
 			e.rows++
 		}
 		var in engine.Inputs
-		block := e.block(first)
+		block := e.buildRowBlock(first)
 		err := m.Plan.Sparse(m.Plan.NewWorkspace(), &in, block, nil)
 		block.Release()
 		if err != nil {

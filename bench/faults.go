@@ -90,9 +90,9 @@ func FaultKinds() []string {
 	return append([]string{faultKill, faultStop, faultTerm, faultCut, faultMute, faultDeaf, faultSlow, faultReset, faultFull, faultAll, faultLose}, slowKinds...)
 }
 
-// slowKindsOf returns the subset of slowKinds that a run injects. It returns an error if a requested kind is not
+// enabledSlowFaultKinds returns the subset of slowKinds that a run injects. It returns an error if a requested kind is not
 // possible.
-func slowKindsOf(cfg *ChaosConfig, network bool) ([]string, error) {
+func enabledSlowFaultKinds(cfg *ChaosConfig, network bool) ([]string, error) {
 	var out []string
 	for _, k := range slowKinds {
 		asked := slices.Contains(cfg.Kinds, k)
@@ -166,7 +166,7 @@ const readyTimeout = 2 * time.Minute
 
 // applyFault injects a fault into a node and later undoes it. It returns nil if the node is back in its previous state.
 // Network faults can overlap; c.cutOff records which nodes are currently disconnected.
-func (c *chaos) applyFault(ctx context.Context, f fault, s *fleetNode) error {
+func (c *chaosRun) applyFault(ctx context.Context, f fault, s *fleetNode) error {
 	lasts := func() { retry.Sleep(ctx, f.lasts) } // if the run ends early, the fault is still undone
 	switch f.kind {
 	case faultKill:
@@ -209,7 +209,7 @@ func (c *chaos) applyFault(ctx context.Context, f fault, s *fleetNode) error {
 		defer c.fleet.net.Block(s.name, other.name)()
 		lasts()
 	case faultCopy:
-		return c.copyStream(ctx, s)
+		return c.startNodeOnStreamCopy(ctx, s)
 	}
 	return nil
 }
@@ -217,8 +217,8 @@ func (c *chaos) applyFault(ctx context.Context, f fault, s *fleetNode) error {
 // replaceNode destroys a node and its disk, and starts an empty node in its place. The stream node is not replaced: if rows
 // and models are stored elsewhere, the other nodes continue without it. If the models are in a directory, a node with
 // the role store takes over that directory.
-func (c *chaos) replaceNode(ctx context.Context, f fault, s *fleetNode) error {
-	s.setActive(s.role != node.RoleStream)
+func (c *chaosRun) replaceNode(ctx context.Context, f fault, s *fleetNode) error {
+	s.setShouldRun(s.role != node.RoleStream)
 	s.kill()
 	if err := os.RemoveAll(c.fleet.dataDir(s.name)); err != nil {
 		return fmt.Errorf("cannot erase the disk of %s: %w", s.name, err)
@@ -228,7 +228,7 @@ func (c *chaos) replaceNode(ctx context.Context, f fault, s *fleetNode) error {
 		return c.restart(ctx, s)
 	}
 	if next := c.fleet.withRole(node.RoleStore); len(next) > 0 {
-		next[0].setActive(true)
+		next[0].setShouldRun(true)
 		return c.restart(ctx, next[0])
 	}
 	return nil
@@ -236,7 +236,7 @@ func (c *chaos) replaceNode(ctx context.Context, f fault, s *fleetNode) error {
 
 // fillDisk fills the stream's disk for a while. The node may exit because of that. fillDisk then restarts it as a
 // supervisor would, which fails until the disk has free space again.
-func (c *chaos) fillDisk(ctx context.Context, f fault, s *fleetNode) error {
+func (c *chaosRun) fillDisk(ctx context.Context, f fault, s *fleetNode) error {
 	c.setFull(true)
 	defer c.setFull(false)
 	if err := c.fleet.disk.fill(ctx); err != nil {
@@ -286,14 +286,14 @@ func (c *chaos) fillDisk(ctx context.Context, f fault, s *fleetNode) error {
 	}
 }
 
-func (c *chaos) setFull(full bool) {
+func (c *chaosRun) setFull(full bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.full = full
 }
 
 // disconnectNode disconnects a node with the given kind of network fault. An empty kind reconnects it.
-func (c *chaos) disconnectNode(s *fleetNode, kind string) {
+func (c *chaosRun) disconnectNode(s *fleetNode, kind string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if kind != "" {
@@ -316,10 +316,10 @@ func (c *chaos) disconnectNode(s *fleetNode, kind string) {
 }
 
 // restart starts a node's process again, even if the fault schedule has ended in the meantime.
-func (c *chaos) restart(ctx context.Context, s *fleetNode) error {
+func (c *chaosRun) restart(ctx context.Context, s *fleetNode) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readyTimeout)
 	defer cancel()
-	if err := c.fleet.start(ctx, s); err != nil {
+	if err := c.fleet.launchAndAwaitReady(ctx, s); err != nil {
 		return fmt.Errorf("cannot restart %s: %w", s.name, err)
 	}
 	return nil

@@ -46,7 +46,7 @@ type fleetNode struct {
 	name string
 	role string
 	rpc, gossip,
-	stream, grpc faultnet.Port
+	stream, grpc faultnet.ForwardedPort
 
 	mu   sync.Mutex
 	proc *launch.ChildNode // current process; nil if none is running
@@ -92,7 +92,7 @@ func newFleet(binary, dir string, seed uint64, counts map[string]int, broken boo
 // prepareNode gives a node its addresses and its log file.
 func (f *fleet) prepareNode(s *fleetNode) error {
 	for _, p := range []struct {
-		port *faultnet.Port
+		port *faultnet.ForwardedPort
 		udp  bool
 		has  bool
 	}{{&s.rpc, false, true}, {&s.gossip, true, true}, {&s.stream, false, s.role == node.RoleStream}, {&s.grpc, false, s.role == node.RoleServing}} {
@@ -110,11 +110,11 @@ func (f *fleet) prepareNode(s *fleetNode) error {
 		}
 	}
 	var err error
-	s.logs, err = os.OpenFile(f.logName(s.name), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	s.logs, err = os.OpenFile(f.logFilePath(s.name), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	return err
 }
 
-func (f *fleet) logName(name string) string { return filepath.Join(f.dir, "logs", name+".log") }
+func (f *fleet) logFilePath(name string) string { return filepath.Join(f.dir, "logs", name+".log") }
 
 // A fleet uses ports below the ephemeral range, so that no outgoing connection takes the port of a process that is
 // down.
@@ -124,7 +124,7 @@ const (
 )
 
 // freePort finds a free port and reserves it until release is called, so that it is not chosen twice.
-func (f *fleet) freePort() (faultnet.Port, error) {
+func (f *fleet) freePort() (faultnet.ForwardedPort, error) {
 	var err error
 	for range 1000 {
 		var l net.Listener
@@ -132,10 +132,10 @@ func (f *fleet) freePort() (faultnet.Port, error) {
 		if err == nil {
 			f.reserved = append(f.reserved, l)
 			addr := l.Addr().String()
-			return faultnet.Port{Inside: addr, Outside: addr}, nil
+			return faultnet.ForwardedPort{Inside: addr, Outside: addr}, nil
 		}
 	}
-	return faultnet.Port{}, fmt.Errorf("no free port: %w: %w", tidemill.ErrUnavailable, err)
+	return faultnet.ForwardedPort{}, fmt.Errorf("no free port: %w: %w", tidemill.ErrUnavailable, err)
 }
 
 // releasePorts frees the ports for the processes.
@@ -148,8 +148,8 @@ func (f *fleet) releasePorts() {
 
 func (f *fleet) dataDir(name string) string { return filepath.Join(f.dir, "data", name) }
 
-// start launches a node's process and waits until it is ready. The node must not be running.
-func (f *fleet) start(ctx context.Context, s *fleetNode) error {
+// launchAndAwaitReady launches a node's process and waits until it is ready. The node must not be running.
+func (f *fleet) launchAndAwaitReady(ctx context.Context, s *fleetNode) error {
 	if err := f.launch(s); err != nil {
 		return err
 	}
@@ -227,8 +227,8 @@ func (s *fleetNode) isIdle() bool {
 	return s.idle
 }
 
-// setActive sets whether the node should run from now on.
-func (s *fleetNode) setActive(yes bool) {
+// setShouldRun sets whether the node should run from now on.
+func (s *fleetNode) setShouldRun(yes bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.idle = !yes
@@ -291,8 +291,8 @@ func (s *fleetNode) signal(sig syscall.Signal) {
 	}
 }
 
-// cpu returns the CPU seconds that all processes have used so far, or 0 if that is unknown.
-func (f *fleet) cpu() float64 { return sumOverProcesses(f.pids(), cpuSecondsOf) }
+// totalCPUSeconds returns the CPU seconds that all processes have used so far, or 0 if that is unknown.
+func (f *fleet) totalCPUSeconds() float64 { return sumOverProcesses(f.pids(), cpuSecondsOf) }
 
 // sumOverProcesses calls the given function for each process id and returns the sum of the results.
 func sumOverProcesses[T int64 | float64](pids []int, figure func(pid int) T) (sum T) {

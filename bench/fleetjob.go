@@ -33,17 +33,17 @@ type fleetJob struct {
 // prepareJob starts the fleet's processes and fills the topic. The caller closes the job.
 func (f *fleet) prepareJob(ctx context.Context, seed uint64, rows int64, partitions int) (*fleetJob, error) {
 	if _, _, up := f.nodes[0].process(); !up {
-		if err := f.start(ctx, f.nodes[0]); err != nil {
+		if err := f.launchAndAwaitReady(ctx, f.nodes[0]); err != nil {
 			return nil, err
 		}
 	}
 	if err := f.startAll(ctx); err != nil {
 		return nil, err
 	}
-	if err := f.produce(ctx, seed, rows, partitions); err != nil {
+	if err := f.fillTopicWithClicks(ctx, seed, rows, partitions); err != nil {
 		return nil, err
 	}
-	conn, err := rpc.Dial(f.serverAddress(), rpc.ClientConfig{Protocols: node.DefaultProtocols(), WaitForReady: true})
+	conn, err := rpc.Dial(f.serverAddress(), rpc.ClientConfig{Protocols: node.SupportedProtocolVersions(), WaitForReady: true})
 	if err != nil {
 		return nil, err
 	}
@@ -77,8 +77,8 @@ func (f *fleet) openTopic(ctx context.Context, schema *arrow.Schema, partitions 
 	}, nil
 }
 
-// produce fills the topic with clicks, in the same layout as Train.
-func (f *fleet) produce(ctx context.Context, seed uint64, rows int64, partitions int) error {
+// fillTopicWithClicks fills the topic with clicks, in the same layout as Train.
+func (f *fleet) fillTopicWithClicks(ctx context.Context, seed uint64, rows int64, partitions int) error {
 	clicks := &workload.Clicks{Seed: seed}
 	topic, closeTopic, err := f.openTopic(ctx, clicks.Schema(), partitions)
 	if err != nil {

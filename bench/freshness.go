@@ -56,7 +56,7 @@ type FreshnessRow struct {
 	Age        float64 // mean age of the serving version's newest training row, in seconds of stream time
 }
 
-func (f *FreshnessRow) name() string {
+func (f *FreshnessRow) publishPolicyName() string {
 	every := "never"
 	if f.Interval > 0 {
 		every = f.Interval.String()
@@ -86,7 +86,7 @@ func Freshness(ctx context.Context, cfg FreshnessConfig) (*report.Report, error)
 		return nil, fmt.Errorf("freshness: %w", err)
 	}
 	for _, row := range table {
-		r.Add(row.name(), cfg.Rows-cfg.warmUpRows(), map[string]float64{"AUC": row.AUC, "logloss": row.LogLoss, "versions": float64(row.Versions), "age-s": row.Age})
+		r.Add(row.publishPolicyName(), cfg.Rows-cfg.warmUpRows(), map[string]float64{"AUC": row.AUC, "logloss": row.LogLoss, "versions": float64(row.Versions), "age-s": row.Age})
 	}
 	rest := cfg.Rows - cfg.warmUpRows()
 	r.Add("best-possible", rest, map[string]float64{"AUC": cfg.clickWorkload().BestAUC(cfg.warmUpRows(), int(rest))})
@@ -170,11 +170,11 @@ func (cfg *FreshnessConfig) measureDelays(ctx context.Context, r *report.Report)
 		at   time.Time
 	}
 	var stamps []stamp
-	var live []liveEvent
+	var live []servingStartEvent
 	const before = 20_000
-	err = withServed(ctx, dir, clicks, cfg.Partitions, ClicksJobConfig{}, func(s *tidemill.Spec) {
+	err = withAllRolesNode(ctx, dir, clicks, cfg.Partitions, ClicksJobConfig{}, func(s *tidemill.Spec) {
 		s.Gate.Mode = tidemill.GateOn
-	}, func(ctx context.Context, s *servedNode) error {
+	}, func(ctx context.Context, s *allRolesNode) error {
 		if err := s.fill(ctx, clicks, 0, before, appendRows); err != nil {
 			return err
 		}

@@ -35,7 +35,7 @@ func (cfg *FreshnessConfig) computeTable(ctx context.Context, r *report.Report, 
 	defer os.RemoveAll(dir)
 	clicks := cfg.clickWorkload()
 	bounded := TrainConfig{Dir: dir, Rows: cfg.Rows, Seed: cfg.Seed, Partitions: 1}
-	run := &driftRun{cfg: cfg, dir: filepath.Join(dir, "node")}
+	run := &freshnessTrainingRun{cfg: cfg, dir: filepath.Join(dir, "node")}
 	if err := produceClicks(ctx, &bounded, clicks, run.dir); err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (cfg *FreshnessConfig) computeTable(ctx context.Context, r *report.Report, 
 	if cfg.Binary == "" || cfg.Kills == 0 {
 		err = run.train(ctx)
 		r.Note("No process was killed, so the table has no rows with kills.")
-	} else if stood, err = run.trainKilled(ctx, r); err == nil {
+	} else if stood, err = run.trainWithKills(ctx, r); err == nil {
 		m := map[string]float64{"p50-s": report.Median(stood), "max-s": report.Quantile(stood, 1)}
 		r.Add("standstill=kill-to-next-snapshot", int64(len(stood)), m)
 		r.Note(fmt.Sprintf("The training process, which ran all roles, was killed %d times; its final snapshot holds each of the %d rows exactly once. The table assumes one kill every %v of stream time, which stops training for %.2f s.",
@@ -75,14 +75,14 @@ func (cfg *FreshnessConfig) computeTable(ctx context.Context, r *report.Report, 
 // driftJob is the job that Freshness trains.
 const driftJob = "drift"
 
-// driftRun is one training pass over the stream stored in dir.
-type driftRun struct {
+// freshnessTrainingRun is one training pass over the stream stored in dir.
+type freshnessTrainingRun struct {
 	cfg *FreshnessConfig
 	dir string
 }
 
 // yaml returns the job. It keeps every snapshot, and uses few ids so that the snapshots stay small.
-func (d *driftRun) yaml() (string, error) {
+func (d *freshnessTrainingRun) yaml() (string, error) {
 	job, err := ClicksJob(ClicksJobConfig{Buckets: 4096})
 	if err != nil {
 		return "", err
@@ -105,7 +105,7 @@ func (d *driftRun) yaml() (string, error) {
 }
 
 // train runs the job in the current process.
-func (d *driftRun) train(ctx context.Context) error {
+func (d *freshnessTrainingRun) train(ctx context.Context) error {
 	yaml, err := d.yaml()
 	if err != nil {
 		return err
@@ -117,16 +117,16 @@ func (d *driftRun) train(ctx context.Context) error {
 	ended := make(chan jobEnd, 1)
 	return launch.WithNode(ctx, node.Config{
 		DataDir: d.dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker},
-		Trainer: notifyEnd(ended),
+		Trainer: jobStateEventHandlers(ended),
 	}, func(ctx context.Context, n *launch.LocalNode) error {
 		_, err := submitAndWait(ctx, n, doc, ended)
 		return err
 	})
 }
 
-// trainKilled runs the job in a separate process, which it kills and restarts cfg.Kills times. It returns the seconds
+// trainWithKills runs the job in a separate process, which it kills and restarts cfg.Kills times. It returns the seconds
 // from each kill until the next snapshot was committed.
-func (d *driftRun) trainKilled(ctx context.Context, r *report.Report) ([]float64, error) {
+func (d *freshnessTrainingRun) trainWithKills(ctx context.Context, r *report.Report) ([]float64, error) {
 	yaml, err := d.yaml()
 	if err != nil {
 		return nil, err
@@ -176,7 +176,7 @@ func (d *driftRun) trainKilled(ctx context.Context, r *report.Report) ([]float64
 }
 
 // start starts a node with the roles needed for training, and waits until it is ready.
-func (d *driftRun) start(ctx context.Context) (*launch.ChildNode, error) {
+func (d *freshnessTrainingRun) start(ctx context.Context) (*launch.ChildNode, error) {
 	n, err := launch.StartChild(launch.Command{
 		Program: d.cfg.Binary, DataDir: d.dir, Name: "the training node",
 		Flags: []string{"--id", "drift", "--role", "stream,trainer,ps,worker", "--gossip", "-", "--stream-listen", "-"},
@@ -323,7 +323,7 @@ func (cfg *FreshnessConfig) scorePolicies(ctx context.Context, bucket *blob.Buck
 			using[use] = true
 			if answers[use] == nil {
 				if loaded[use] == nil {
-					files, err := snapshot.Export(ctx, bucket, m[use])
+					files, err := snapshot.ExportVersion(ctx, bucket, m[use])
 					if err != nil {
 						rec.Release()
 						return nil, err

@@ -25,16 +25,16 @@ const (
 )
 
 // expireOnFullDisk fills the stream's disk while retention deletes old rows. The NATS server can then deadlock.
-func (c *chaos) expireOnFullDisk(ctx context.Context, s *fleetNode) error {
-	if err := writeBallast(ctx, c.fleet.streamURL()); err != nil {
+func (c *chaosRun) expireOnFullDisk(ctx context.Context, s *fleetNode) error {
+	if err := writeBallastTopic(ctx, c.fleet.streamURL()); err != nil {
 		c.logf("      the fault is left out: %v", err) // other faults can be the cause
 		return nil
 	}
 	return c.fillDisk(ctx, fault{kind: faultExpire, lasts: expireLasts}, s)
 }
 
-// writeBallast appends to a topic that no job reads, and limits its size.
-func writeBallast(ctx context.Context, streamURL string) error {
+// writeBallastTopic appends to a topic that no job reads, and limits its size.
+func writeBallastTopic(ctx context.Context, streamURL string) error {
 	const name = "ballast"
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
@@ -48,7 +48,7 @@ func writeBallast(ctx context.Context, streamURL string) error {
 		return err
 	}
 	defer stream.Close()
-	if err := holdCounted(ctx, stream); err != nil {
+	if err := preventTrainedRowDeletion(ctx, stream); err != nil {
 		return err
 	}
 	schema := arrow.NewSchema([]arrow.Field{{Name: "n", Type: arrow.PrimitiveTypes.Int64}}, nil)
@@ -73,8 +73,8 @@ func writeBallast(ctx context.Context, streamURL string) error {
 	return stream.SetKeep(ctx, name, source.Keep{Bytes: ballastBytes})
 }
 
-// holdCounted keeps the node from dropping trained rows to free space. The ledger needs them.
-func holdCounted(ctx context.Context, stream source.Stream) error {
+// preventTrainedRowDeletion keeps the node from dropping trained rows to free space. The ledger needs them.
+func preventTrainedRowDeletion(ctx context.Context, stream source.Stream) error {
 	topic, err := stream.Open(ctx, countsTopic)
 	if err != nil {
 		return err

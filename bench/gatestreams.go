@@ -28,20 +28,20 @@ func gateStreams() []gateStream {
 		clickStream("1% over", 50000, -5.1, -1, 0),
 		clickStream("0.1%", 200000, -7.4, 1, 0),
 		withWeights("10% weighted", clickStream("", 20000, -2.6, 1, 0)),
-		classStream("softmax", 20000),
-		amountStream("amounts", 20000, 1e4),
+		fiveClassStream("softmax", 20000),
+		normalRegressionStream("amounts", 20000, 1e4),
 		revenueStream("revenue", 50000, 1, -1, 0),
 		revenueStream("revenue over", 50000, 1, 1, 0),
 		revenueStream("revenue wild", 50000, 1.5, -1, 0),
 		revenueStream("revenue huber", 50000, 1, 1, 50),
 		clickStream("slow 50", 20000, 0, 1, 50),
-		attackStream("attacks", 50000),
+		burstyAttackStream("attacks", 50000),
 	}
 }
 
-// logLosses draws a label that is positive with probability sigmoid(t). It returns the log losses of the logits g and
+// drawLabelAndLogLosses draws a label that is positive with probability sigmoid(t). It returns the log losses of the logits g and
 // w, and the label.
-func logLosses(r *rand.Rand, t, g, w float64, truth bool) (float64, float64, bool) {
+func drawLabelAndLogLosses(r *rand.Rand, t, g, w float64, truth bool) (float64, float64, bool) {
 	p := 1 / (1 + math.Exp(-t))
 	soft := func(x float64) float64 { return max(x, 0) + math.Log(1+math.Exp(-math.Abs(x))) }
 	y := r.Float64() < p
@@ -71,15 +71,15 @@ func clickStream(name string, rows int, base, sign, slow float64) gateStream {
 				a = size * r.NormFloat64()
 				b = a
 			}
-			g, w, y := logLosses(r, t, t+a, t+b-sign*s, truth)
+			g, w, y := drawLabelAndLogLosses(r, t, t+a, t+b-sign*s, truth)
 			return g, w, y == (base <= 0)
 		}
 	}}
 }
 
-// attackStream returns a stream with bursts of about 200 rows. Each burst is one attack, and each model's skill at
+// burstyAttackStream returns a stream with bursts of about 200 rows. Each burst is one attack, and each model's skill at
 // detecting it is random.
-func attackStream(name string, rows int) gateStream {
+func burstyAttackStream(name string, rows int) gateStream {
 	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowSampler {
 		in := false
 		var a, b float64
@@ -94,10 +94,10 @@ func attackStream(name string, rows int) gateStream {
 				in, a, b = true, r.NormFloat64(), r.NormFloat64()
 			}
 			if in {
-				return logLosses(r, 3, 2+a, 2+b-s, truth)
+				return drawLabelAndLogLosses(r, 3, 2+a, 2+b-s, truth)
 			}
 			e := 0.2 * r.NormFloat64()
-			return logLosses(r, -6, -6+e, -6-e, truth)
+			return drawLabelAndLogLosses(r, -6, -6+e, -6-e, truth)
 		}
 	}}
 }
@@ -138,8 +138,8 @@ func revenueStream(name string, rows int, sigma, sign, huber float64) gateStream
 	}}
 }
 
-// amountStream returns a regression stream with labels of the given scale and normally distributed errors.
-func amountStream(name string, rows int, scale float64) gateStream {
+// normalRegressionStream returns a regression stream with labels of the given scale and normally distributed errors.
+func normalRegressionStream(name string, rows int, scale float64) gateStream {
 	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowSampler {
 		q := scale * scale / 2
 		return func() (float64, float64, bool) {
@@ -152,9 +152,9 @@ func amountStream(name string, rows int, scale float64) gateStream {
 	}}
 }
 
-// classStream returns a stream with five classes, the rarest of which has 1 % of the rows. The bad model underestimates
+// fiveClassStream returns a stream with five classes, the rarest of which has 1 % of the rows. The bad model underestimates
 // the three rarest classes.
-func classStream(name string, rows int) gateStream {
+func fiveClassStream(name string, rows int) gateStream {
 	share := [5]float64{0.6, 0.25, 0.1, 0.04, 0.01}
 	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) rowSampler {
 		return func() (good, bad float64, event bool) {

@@ -49,7 +49,7 @@ func GPU(ctx context.Context, cfg GPUConfig) (*report.Report, error) {
 	setDefault(&cfg.Least, 100*time.Millisecond)
 	setDefault(&cfg.Batch, 8192)
 	setDefault(&cfg.Steppers, 3)
-	cfg.Runs = orRuns(cfg.Runs)
+	cfg.Runs = runsOrDefault(cfg.Runs)
 	d := cuda.Driver()
 	if d.Err != nil {
 		return nil, d.Err
@@ -87,7 +87,7 @@ func (cfg *GPUConfig) measure(r *report.Report, m gpuModel) error {
 	works := make([]work, cfg.Steppers)
 	bytes := 0
 	for i := range works {
-		in, lookups, p := gpuBatch(model, uint64(i+1), cfg.Batch, fields, width)
+		in, lookups, p := randomBatchAndParams(model, uint64(i+1), cfg.Batch, fields, width)
 		works[i] = work{model.NewStepper(), in, lookups, p}
 		bytes = 0
 		for _, rows := range p.Rows {
@@ -152,8 +152,8 @@ func (cfg *GPUConfig) measure(r *report.Report, m gpuModel) error {
 	return nil
 }
 
-// gpuBatch generates a batch whose ids are as skewed as those of clicks, and random parameters for it.
-func gpuBatch(m engine.Model, seed uint64, n, fields, width int) (*engine.Inputs, []engine.Lookup, *engine.Params) {
+// randomBatchAndParams generates a batch whose ids are as skewed as those of clicks, and random parameters for it.
+func randomBatchAndParams(m engine.Model, seed uint64, n, fields, width int) (*engine.Inputs, []engine.Lookup, *engine.Params) {
 	r := rand.New(rand.NewPCG(seed, 1))
 	ids := zipf{n: 1 << 20, s: 1.1}
 	in := new(engine.Inputs)

@@ -21,7 +21,7 @@ import (
 const maxBusy = 3
 
 // injectFaults runs the fault schedule. It returns when the time is up and every fault has been undone.
-func (c *chaos) injectFaults(ctx context.Context, prog *progressTracker) {
+func (c *chaosRun) injectFaults(ctx context.Context, prog *progressTracker) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Lasts)
 	defer cancel()
 	var faults sync.WaitGroup
@@ -42,15 +42,15 @@ func (c *chaos) injectFaults(ctx context.Context, prog *progressTracker) {
 			}
 		case f.kind == faultAll || f.kind == faultMove || f.kind == faultRestore:
 			// All nodes must be up, either to be killed or to learn the stream's new address.
-			for !c.reserveAll() {
+			for !c.reserveNonReplicaNodes() {
 				if !retry.Sleep(ctx, 50*time.Millisecond) {
 					return
 				}
 			}
 			if f.kind == faultAll {
-				c.killAll(ctx, f, prog)
+				c.killAndRestartNonReplicas(ctx, f, prog)
 			} else {
-				c.disruptStream(ctx, f, prog)
+				c.moveOrRestoreStream(ctx, f, prog)
 			}
 		default:
 			nodes := c.fleet.withRole(f.role)
@@ -64,7 +64,7 @@ func (c *chaos) injectFaults(ctx context.Context, prog *progressTracker) {
 
 // reserveNode marks a node as the target of a fault. It returns false if the node already has a fault, if too many nodes
 // have one, or if the node is the last working replica.
-func (c *chaos) reserveNode(name, role string) bool {
+func (c *chaosRun) reserveNode(name, role string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.busy[name] || len(c.busy) >= maxBusy {
@@ -82,8 +82,8 @@ func (c *chaos) reserveNode(name, role string) bool {
 	return true
 }
 
-// reserveAll reserves every node except the replicas. It returns false if any fault is in progress.
-func (c *chaos) reserveAll() bool {
+// reserveNonReplicaNodes reserves every node except the replicas. It returns false if any fault is in progress.
+func (c *chaosRun) reserveNonReplicaNodes() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.busy) > 0 {
@@ -98,7 +98,7 @@ func (c *chaos) reserveAll() bool {
 	return true
 }
 
-func (c *chaos) releaseNodes(names ...string) {
+func (c *chaosRun) releaseNodes(names ...string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, n := range names {
@@ -107,7 +107,7 @@ func (c *chaos) releaseNodes(names ...string) {
 }
 
 // recordFault records a fault in the result, and returns the number of faults started so far.
-func (c *chaos) recordFault(role, kind string) int {
+func (c *chaosRun) recordFault(role, kind string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.res.Kills[role] == nil {
@@ -118,7 +118,7 @@ func (c *chaos) recordFault(role, kind string) int {
 }
 
 // injectFault injects a fault into a reserved node, measures the recovery from a kill, and releases the node.
-func (c *chaos) injectFault(ctx context.Context, f fault, s *fleetNode, prog *progressTracker) {
+func (c *chaosRun) injectFault(ctx context.Context, f fault, s *fleetNode, prog *progressTracker) {
 	nth := c.recordFault(f.role, f.kind)
 	gone := prog.activeMembers(s.name)
 	c.logf("%-5s %s, %v", f.kind, s.name, f.lasts.Round(10*time.Millisecond))
@@ -153,7 +153,7 @@ func (c *chaos) injectFault(ctx context.Context, f fault, s *fleetNode, prog *pr
 
 // measureRecovery waits for training to resume. It records the recovery time only if no other fault has started in the
 // meantime.
-func (c *chaos) measureRecovery(ctx context.Context, role string, nth int, measured <-chan time.Duration) {
+func (c *chaosRun) measureRecovery(ctx context.Context, role string, nth int, measured <-chan time.Duration) {
 	late := time.NewTimer(20 * time.Second)
 	defer late.Stop()
 	select {
@@ -173,8 +173,8 @@ func (c *chaos) measureRecovery(ctx context.Context, role string, nth int, measu
 
 // awaitReplica waits until a replica answers again after a fault, so that the other replica is not disrupted before
 // that.
-func (c *chaos) awaitReplica(ctx context.Context, s *fleetNode) {
-	l, err := newLoad([]string{s.grpc.Inside}, c.queries)
+func (c *chaosRun) awaitReplica(ctx context.Context, s *fleetNode) {
+	l, err := newLoadGenerator([]string{s.grpc.Inside}, c.queries)
 	if err != nil {
 		return
 	}
@@ -186,8 +186,8 @@ func (c *chaos) awaitReplica(ctx context.Context, s *fleetNode) {
 	}
 }
 
-// killAll kills all nodes except the replicas, and restarts them.
-func (c *chaos) killAll(ctx context.Context, f fault, prog *progressTracker) {
+// killAndRestartNonReplicas kills all nodes except the replicas, and restarts them.
+func (c *chaosRun) killAndRestartNonReplicas(ctx context.Context, f fault, prog *progressTracker) {
 	nth := c.recordFault(faultAll, faultKill)
 	var hit []*fleetNode
 	var names []string
@@ -218,7 +218,7 @@ func (c *chaos) killAll(ctx context.Context, f fault, prog *progressTracker) {
 }
 
 // disruptProducer kills and restarts the producer, or pauses it.
-func (c *chaos) disruptProducer(ctx context.Context, f fault) {
+func (c *chaosRun) disruptProducer(ctx context.Context, f fault) {
 	defer c.releaseNodes(roleProducer)
 	c.mu.Lock()
 	p := c.producer
@@ -238,7 +238,7 @@ func (c *chaos) disruptProducer(ctx context.Context, f fault) {
 	}
 	p.Kill()
 	retry.Sleep(ctx, f.lasts)
-	if err := c.produce(); err != nil {
+	if err := c.startProducer(); err != nil {
 		c.recordViolation("cannot restart the producer: %v", err)
 	}
 }

@@ -57,12 +57,12 @@ var coreTypes = map[kernel.Level]string{kernel.AVX2: "Haswell", kernel.AVX512: "
 // Kernels measures the speed of matrix products on one core, at each instruction level.
 func Kernels(ctx context.Context, cfg KernelsConfig) (*report.Report, error) {
 	setDefault(&cfg.Least, 100*time.Millisecond)
-	cfg.Runs = orRuns(cfg.Runs)
+	cfg.Runs = runsOrDefault(cfg.Runs)
 	if len(cfg.Products) == 0 {
 		cfg.Products = Products()
 	}
 	if len(cfg.Levels) == 0 {
-		cfg.Levels = kernel.Levels()
+		cfg.Levels = kernel.SupportedLevels()
 	}
 	r := report.New("kernel", "GFLOP/s of float32 matrix products on one core, best of seven spans. The operands are random and in cache, as in training.")
 	rng := rand.New(rand.NewPCG(1, 1))
@@ -74,7 +74,7 @@ func Kernels(ctx context.Context, cfg KernelsConfig) (*report.Report, error) {
 					return nil, err
 				}
 				n, seconds := timeProduct(kernel.NewGemm(level), p, rng, cfg.Least)
-				r.Add(kernelName(level.String(), p), n, map[string]float64{"ns/op": 1e9 * seconds / float64(n), "GFLOP/s": p.flops() * float64(n) / seconds / 1e9})
+				r.Add(kernelResultName(level.String(), p), n, map[string]float64{"ns/op": 1e9 * seconds / float64(n), "GFLOP/s": p.flops() * float64(n) / seconds / 1e9})
 			}
 		}
 		if cfg.Python == "" {
@@ -82,7 +82,7 @@ func Kernels(ctx context.Context, cfg KernelsConfig) (*report.Report, error) {
 		}
 		for _, level := range cfg.Levels {
 			if core, ok := coreTypes[level]; ok {
-				if err := openBLAS(ctx, r, &cfg, core); err != nil {
+				if err := measureOpenBLAS(ctx, r, &cfg, core); err != nil {
 					return nil, err
 				}
 			}
@@ -98,7 +98,7 @@ func Kernels(ctx context.Context, cfg KernelsConfig) (*report.Report, error) {
 	return r.Done(), nil
 }
 
-func kernelName(level string, p Product) string { return fmt.Sprintf("level=%s/%s", level, p) }
+func kernelResultName(level string, p Product) string { return fmt.Sprintf("level=%s/%s", level, p) }
 
 // timeProduct repeats a multiplication for at least the given time, in several spans. It returns the count and duration of
 // the fastest span.
@@ -114,11 +114,11 @@ func timeProduct(g *kernel.Gemm, p Product, rng *rand.Rand, least time.Duration)
 	do := func() {
 		switch p.Op {
 		case "NN":
-			g.NN(c, a, b, p.M, p.N, p.K)
+			g.AddProduct(c, a, b, p.M, p.N, p.K)
 		case "TN":
-			g.TN(c, a, b, p.M, p.N, p.K)
+			g.AddProductTransA(c, a, b, p.M, p.N, p.K)
 		case "NT":
-			g.NT(c, a, b, p.M, p.N, p.K)
+			g.AddProductTransB(c, a, b, p.M, p.N, p.K)
 		default:
 			panic("bench: unknown product " + p.Op)
 		}
@@ -139,8 +139,8 @@ func timeProduct(g *kernel.Gemm, p Product, rng *rand.Rand, least time.Duration)
 	return n, seconds
 }
 
-// openBLAS measures the OpenBLAS library of Python's numpy or scipy, with the kernels that core selects.
-func openBLAS(ctx context.Context, r *report.Report, cfg *KernelsConfig, core string) error {
+// measureOpenBLAS measures the OpenBLAS library of Python's numpy or scipy, with the kernels that core selects.
+func measureOpenBLAS(ctx context.Context, r *report.Report, cfg *KernelsConfig, core string) error {
 	dir, err := os.MkdirTemp("", "tidemill-openblas-")
 	if err != nil {
 		return err
@@ -175,7 +175,7 @@ func openBLAS(ctx context.Context, r *report.Report, cfg *KernelsConfig, core st
 			return fmt.Errorf("unexpected output from the OpenBLAS script: %q: %w", line, tidemill.ErrCorrupt)
 		}
 		p := Product{x.Op, x.M, x.N, x.K}
-		r.Add(kernelName("openblas-"+strings.ToLower(x.Core), p), 1, map[string]float64{"ns/op": p.flops() / x.Gflops, "GFLOP/s": x.Gflops})
+		r.Add(kernelResultName("openblas-"+strings.ToLower(x.Core), p), 1, map[string]float64{"ns/op": p.flops() / x.Gflops, "GFLOP/s": x.Gflops})
 	}
 	return nil
 }
@@ -195,7 +195,7 @@ func (cfg *KernelsConfig) plot(r *report.Report) report.Plot {
 	for _, s := range series {
 		var names []string
 		for _, x := range cfg.Products {
-			names = append(names, kernelName(s, x))
+			names = append(names, kernelResultName(s, x))
 		}
 		if m := medianSeries(r, s, names, nil, "GFLOP/s"); len(m.Y) == len(names) {
 			p.Series = append(p.Series, m)

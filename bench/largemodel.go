@@ -44,10 +44,10 @@ type LargeConfig struct {
 // one version, freshness, and recovery.
 func Large(ctx context.Context, cfg LargeConfig) (*report.Report, error) {
 	if cfg.Quick {
-		orAll(&cfg.Rows, 100_000)
+		setDefaultIfEmpty(&cfg.Rows, 100_000)
 		setDefault(&cfg.Lasts, 3*time.Second)
 	}
-	orAll(&cfg.Rows, 2_000_000, 20_000_000)
+	setDefaultIfEmpty(&cfg.Rows, 2_000_000, 20_000_000)
 	setDefault(&cfg.Dim, 16)
 	setDefault(&cfg.Values, tidemill.ValuesFloat32)
 	setDefault(&cfg.Rate, 200)
@@ -59,11 +59,11 @@ func Large(ctx context.Context, cfg LargeConfig) (*report.Report, error) {
 	case slices.Min(cfg.Rows) < 100_000 || cfg.Dim < 1 || cfg.Rate < 1 || cfg.Lasts < time.Second:
 		return nil, tidemill.Invalid("a table of %v rows of %d floats, and %d rows/s for %v", "give at least 100,000 rows, one float, one row per second and one second", cfg.Rows, cfg.Dim, cfg.Rate, cfg.Lasts)
 	case !known:
-		return nil, tidemill.Invalid("unknown values %q", "use "+strings.Join(quant.Names(), ", "), cfg.Values)
+		return nil, tidemill.Invalid("unknown values %q", "use "+strings.Join(quant.FormatNames(), ", "), cfg.Values)
 	}
 	r := report.New("large", fmt.Sprintf("DeepFM with embeddings of %d %s values, and %d new rows of clicks per second. Every role is a process on this machine.", cfg.Dim, cfg.Values, cfg.Rate))
 	for _, rows := range cfg.Rows {
-		run := &largeRun{LargeConfig: cfg, report: r, name: fmt.Sprintf("rows=%d", rows), tableRows: rows}
+		run := &largeModelRun{LargeConfig: cfg, report: r, name: fmt.Sprintf("rows=%d", rows), tableRows: rows}
 		if err := run.measure(ctx); err != nil {
 			return nil, fmt.Errorf("large: %d rows: %w", rows, err)
 		}
@@ -75,24 +75,24 @@ func Large(ctx context.Context, cfg LargeConfig) (*report.Report, error) {
 	return r.Done(), nil
 }
 
-// largeRun is the measurement of one table size.
-type largeRun struct {
+// largeModelRun is the measurement of one table size.
+type largeModelRun struct {
 	LargeConfig
 	report    *report.Report
 	name      string
 	tableRows int64
 	job       *fleetJob
-	feed      *largeFeed
+	feed      *largeModelProducer
 }
 
-func (l *largeRun) logf(format string, args ...any) {
+func (l *largeModelRun) logf(format string, args ...any) {
 	if l.Events != nil {
 		l.Events(Event{time.Since(l.report.Began), l.name + ": " + fmt.Sprintf(format, args...)})
 	}
 }
 
 // spec returns the job's YAML.
-func (l *largeRun) spec() string {
+func (l *largeModelRun) spec() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "model: %s\nstream: {topic: %[1]s}\nlabel: {column: clicked, positive: 1}\nfeatures:\n", topicName)
 	for i := range workload.Numbers {
@@ -108,7 +108,7 @@ func (l *largeRun) spec() string {
 	return b.String() + "train: {first_batch: 512}\n"
 }
 
-func (l *largeRun) measure(ctx context.Context) error {
+func (l *largeModelRun) measure(ctx context.Context) error {
 	dir := filepath.Join(l.Dir, "cluster")
 	defer os.RemoveAll(dir)
 	f, err := newFleet(l.Binary, dir, l.Seed, map[string]int{node.RoleStream: 1, node.RoleTrainer: 1, node.RolePS: 2, node.RoleWorker: 1, node.RoleServing: 1}, false)
@@ -122,7 +122,7 @@ func (l *largeRun) measure(ctx context.Context) error {
 		return err
 	}
 	defer l.job.close()
-	if l.feed, err = newLargeFeed(ctx, f, l.Seed); err != nil {
+	if l.feed, err = newLargeModelProducer(ctx, f, l.Seed); err != nil {
 		return err
 	}
 	defer l.feed.close()
@@ -140,8 +140,8 @@ func (l *largeRun) measure(ctx context.Context) error {
 
 // measureVersionBuild measures the cost of building the newest version from its predecessor. The cluster's processes must have
 // ended.
-func (l *largeRun) measureVersionBuild(ctx context.Context) error {
-	b, err := snapshot.OpenBucketFor(ctx, "file://"+l.job.fleet.storeDir(), snapshot.ReadAccess)
+func (l *largeModelRun) measureVersionBuild(ctx context.Context) error {
+	b, err := snapshot.OpenBucketForAccess(ctx, "file://"+l.job.fleet.storeDir(), snapshot.ReadAccess)
 	if err != nil {
 		return err
 	}
@@ -165,10 +165,10 @@ func (l *largeRun) measureVersionBuild(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var cache snapshot.Cache
+	var cache snapshot.TableCache
 	prev, err := cache.Read(ctx, b, topicName, numbers[len(numbers)-2])
 	if err == nil {
-		err = checkLoads(prev)
+		err = checkVersionLoads(prev)
 	}
 	if err != nil {
 		return err
@@ -182,7 +182,7 @@ func (l *largeRun) measureVersionBuild(ctx context.Context) error {
 		v, err := snapshot.ExportThin(ctx, b, m, prev)
 		if err == nil {
 			v.Version.Number = newest.Version.Number
-			err = errors.Join(checkLoads(v), snapshot.WriteVersion(ctx, scratch, v))
+			err = errors.Join(checkVersionLoads(v), snapshot.WriteVersion(ctx, scratch, v))
 		}
 		took := process.CPUSeconds() - began
 		if err = errors.Join(err, scratch.Close()); err != nil {
@@ -190,15 +190,15 @@ func (l *largeRun) measureVersionBuild(ctx context.Context) error {
 		}
 		l.report.Add("version/"+l.name, 1, map[string]float64{"cpu-ms": 1e3 * took, "written-MB": megabytes(newest.UnsharedBytes()), "size-MB": megabytes(newest.Weights())})
 	}
-	thin, err := cache.ReadFiles(ctx, b, newest, nil)
+	thin, err := cache.ReadFromManifest(ctx, b, newest, nil)
 	if err != nil {
 		return err
 	}
-	return sameAsExport(ctx, b, m, thin)
+	return compareVersionWithSnapshot(ctx, b, m, thin)
 }
 
-// checkLoads loads and validates a version, as the judge and a replica do before they use it.
-func checkLoads(v *snapshot.VersionFiles) error {
+// checkVersionLoads loads and validates a version, as the judge and a replica do before they use it.
+func checkVersionLoads(v *snapshot.VersionFiles) error {
 	m, err := predict.Load(v)
 	if err != nil {
 		return err
@@ -207,9 +207,9 @@ func checkLoads(v *snapshot.VersionFiles) error {
 	return m.CheckFinite()
 }
 
-// sameAsExport compares the tables of a stored version with those of its snapshot.
-func sameAsExport(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, v *snapshot.VersionFiles) error {
-	whole, err := snapshot.Export(ctx, b, m)
+// compareVersionWithSnapshot compares the tables of a stored version with those of its snapshot.
+func compareVersionWithSnapshot(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, v *snapshot.VersionFiles) error {
+	whole, err := snapshot.ExportVersion(ctx, b, m)
 	if err != nil {
 		return err
 	}

@@ -53,8 +53,8 @@ const (
 	maxInFlight     = 256                   // maximum number of concurrent requests
 )
 
-// newLoad prepares clients of the replicas at addrs. The caller closes it.
-func newLoad(addrs []string, send querySpec) (*loadGenerator, error) {
+// newLoadGenerator prepares clients of the replicas at addrs. The caller closes it.
+func newLoadGenerator(addrs []string, send querySpec) (*loadGenerator, error) {
 	l := &loadGenerator{queries: send, versions: map[int64]bool{}}
 	for _, a := range addrs {
 		conn, err := rpc.Dial(a, rpc.ClientConfig{})
@@ -167,8 +167,8 @@ func (l *loadGenerator) allowFailures() (end func()) {
 	return func() { set(false) }
 }
 
-// excusedTotal returns how many requests failed while that was allowed.
-func (l *loadGenerator) excusedTotal() int64 {
+// allowedFailureCount returns how many requests failed while that was allowed.
+func (l *loadGenerator) allowedFailureCount() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.excused

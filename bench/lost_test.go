@@ -23,7 +23,7 @@ import (
 // versions appear, and every request is answered.
 func TestTheStreamsMachineIsLost(t *testing.T) {
 	if os.Getenv("TIDEMILL_TEST_S3") == "" { // with an S3 server, the test also runs outside long mode
-		testrun.OnlyLong(t, "it builds the program and starts a cluster of processes")
+		testrun.SkipUnlessLong(t, "it builds the program and starts a cluster of processes")
 	}
 	dir := t.TempDir()
 	store, build := "file://"+filepath.ToSlash(t.TempDir()), []string{"build", "-o", filepath.Join(dir, "tidemill")}
@@ -40,7 +40,7 @@ func TestTheStreamsMachineIsLost(t *testing.T) {
 		Binary: filepath.Join(dir, "tidemill"), Dir: filepath.Join(dir, "run"), Seed: 8, Lasts: 12 * time.Second, Rate: 200, Store: store, Stream: servers.URL(""),
 		Patient: 10 * time.Minute, Events: func(e Event) { t.Logf("%7.2f s  %s", e.At.Seconds(), e.Text) },
 	}
-	res, err := chaosWith(t.Context(), cfg, func(c *chaos, ctx context.Context, prog *progressTracker) {
+	res, err := runChaosWithInjector(t.Context(), cfg, func(c *chaosRun, ctx context.Context, prog *progressTracker) {
 		trained := func(part int) {
 			t.Helper()
 			err := prog.waitUntil(ctx, "rows to be trained", func(_ tidemill.Assignment, rows int64) bool { return rows >= int64(c.rows/10*part) })
@@ -57,10 +57,10 @@ func TestTheStreamsMachineIsLost(t *testing.T) {
 		}
 		c.injectFault(ctx, fault{role: node.RoleStream, kind: faultLose}, c.fleet.nodes[0], prog)
 		trained(6)
-		if !c.reserveAll() {
+		if !c.reserveNonReplicaNodes() {
 			t.Error("somebody is still being hit")
 		}
-		c.killAll(ctx, fault{kind: faultAll}, prog)
+		c.killAndRestartNonReplicas(ctx, fault{kind: faultAll}, prog)
 		trained(8)
 	})
 	if err != nil {

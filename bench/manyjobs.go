@@ -60,8 +60,8 @@ gate: {min_examples: 100, every: %[2]v}
 `
 )
 
-// manyJobs is one run of ManyJobs.
-type manyJobs struct {
+// manyJobsRun is one run of ManyJobs.
+type manyJobsRun struct {
 	cfg    ManyJobsConfig
 	fleet  *fleet
 	topics []source.Topic
@@ -97,7 +97,7 @@ func ManyJobs(ctx context.Context, cfg ManyJobsConfig) (*ManyJobsResult, error) 
 		return nil, err
 	}
 	defer stream.Close()
-	m := &manyJobs{cfg: cfg, fleet: f, topics: make([]source.Topic, cfg.Jobs)}
+	m := &manyJobsRun{cfg: cfg, fleet: f, topics: make([]source.Topic, cfg.Jobs)}
 	began := time.Now()
 	logf := func(format string, args ...any) {
 		if cfg.Events != nil {
@@ -111,8 +111,8 @@ func ManyJobs(ctx context.Context, cfg ManyJobsConfig) (*ManyJobsResult, error) 
 	return m.measure(ctx, logf)
 }
 
-// each calls f for every job, several at a time.
-func (m *manyJobs) each(ctx context.Context, f func(ctx context.Context, i int) error) error {
+// forEachJob calls f for every job, several at a time.
+func (m *manyJobsRun) forEachJob(ctx context.Context, f func(ctx context.Context, i int) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(manyAtOnce)
 	for i := range m.cfg.Jobs {
@@ -122,10 +122,10 @@ func (m *manyJobs) each(ctx context.Context, f func(ctx context.Context, i int) 
 }
 
 // submit makes the topics and their jobs, and waits until the first rows are trained.
-func (m *manyJobs) submit(ctx context.Context, stream *natsource.Stream) error {
-	rows := manyRows(manyFirstRows)
+func (m *manyJobsRun) submit(ctx context.Context, stream *natsource.Stream) error {
+	rows := rowsLabelledByID(manyFirstRows)
 	defer rows.Release()
-	err := m.each(ctx, func(ctx context.Context, i int) (err error) {
+	err := m.forEachJob(ctx, func(ctx context.Context, i int) (err error) {
 		name := fmt.Sprintf("job-%04d", i)
 		if m.topics[i], err = stream.Create(ctx, name, 1, rows.Schema()); err != nil {
 			return err
@@ -140,13 +140,13 @@ func (m *manyJobs) submit(ctx context.Context, stream *natsource.Stream) error {
 	if err != nil {
 		return err
 	}
-	return m.train(ctx, rows)
+	return m.appendRowsAndAwaitTrained(ctx, rows)
 }
 
-// train appends rows to every topic, and waits until they are applied.
-func (m *manyJobs) train(ctx context.Context, rows arrow.RecordBatch) error {
+// appendRowsAndAwaitTrained appends rows to every topic, and waits until they are applied.
+func (m *manyJobsRun) appendRowsAndAwaitTrained(ctx context.Context, rows arrow.RecordBatch) error {
 	m.rows += int64(m.cfg.Jobs) * rows.NumRows()
-	err := m.each(ctx, func(ctx context.Context, i int) error {
+	err := m.forEachJob(ctx, func(ctx context.Context, i int) error {
 		_, err := m.topics[i].Append(ctx, 0, rows, "")
 		return err
 	})
@@ -157,7 +157,7 @@ func (m *manyJobs) train(ctx context.Context, rows arrow.RecordBatch) error {
 }
 
 // awaitTrained waits until all rows are applied.
-func (m *manyJobs) awaitTrained(ctx context.Context) error {
+func (m *manyJobsRun) awaitTrained(ctx context.Context) error {
 	for {
 		n, err := m.fleet.appliedExamples(ctx)
 		if err == nil && n >= m.rows {
@@ -171,20 +171,20 @@ func (m *manyJobs) awaitTrained(ctx context.Context) error {
 
 // awaitIdle waits until the last rows are in snapshots and their versions are judged. It detects this from the nodes'
 // low CPU use.
-func (m *manyJobs) awaitIdle(ctx context.Context) {
+func (m *manyJobsRun) awaitIdle(ctx context.Context) {
 	retry.Sleep(ctx, manySnapshots)
 	for began := time.Now(); time.Since(began) < idleTimeout; {
-		cpu := m.fleet.cpu()
-		if !retry.Sleep(ctx, time.Second) || m.fleet.cpu()-cpu < 0.15 {
+		cpu := m.fleet.totalCPUSeconds()
+		if !retry.Sleep(ctx, time.Second) || m.fleet.totalCPUSeconds()-cpu < 0.15 {
 			return
 		}
 	}
 }
 
 // measure runs the rounds.
-func (m *manyJobs) measure(ctx context.Context, logf func(string, ...any)) (*ManyJobsResult, error) {
+func (m *manyJobsRun) measure(ctx context.Context, logf func(string, ...any)) (*ManyJobsResult, error) {
 	res := &ManyJobsResult{Jobs: m.cfg.Jobs, Rows: m.cfg.Rows, Bytes: map[string]int64{}}
-	rows := manyRows(m.cfg.Rows)
+	rows := rowsLabelledByID(m.cfg.Rows)
 	defer rows.Release()
 	var list, train timings
 	for range m.cfg.Rounds {
@@ -199,7 +199,7 @@ func (m *manyJobs) measure(ctx context.Context, logf func(string, ...any)) (*Man
 		if err != nil {
 			return nil, err
 		}
-		if err := train.timeCall(m.fleet, func() error { return m.train(ctx, rows) }); err != nil {
+		if err := train.timeCall(m.fleet, func() error { return m.appendRowsAndAwaitTrained(ctx, rows) }); err != nil {
 			return nil, err
 		}
 		for _, s := range m.fleet.nodes {
@@ -216,10 +216,10 @@ func (m *manyJobs) measure(ctx context.Context, logf func(string, ...any)) (*Man
 type timings struct{ wall, cpu []time.Duration }
 
 func (t *timings) timeCall(f *fleet, call func() error) error {
-	began, cpu := time.Now(), f.cpu()+process.ChildSeconds()
+	began, cpu := time.Now(), f.totalCPUSeconds()+process.ChildSeconds()
 	err := call()
 	t.wall = append(t.wall, time.Since(began))
-	t.cpu = append(t.cpu, time.Duration((f.cpu()+process.ChildSeconds()-cpu)*float64(time.Second)))
+	t.cpu = append(t.cpu, time.Duration((f.totalCPUSeconds()+process.ChildSeconds()-cpu)*float64(time.Second)))
 	return err
 }
 
@@ -228,8 +228,8 @@ func (t *timings) formatLast() string {
 	return fmt.Sprintf("%.2f s (%.2f s of CPU)", t.wall[n].Seconds(), t.cpu[n].Seconds())
 }
 
-// manyRows returns n rows with 50 distinct ids, where the id determines the label. The caller releases them.
-func manyRows(n int) arrow.RecordBatch {
+// rowsLabelledByID returns n rows with 50 distinct ids, where the id determines the label. The caller releases them.
+func rowsLabelledByID(n int) arrow.RecordBatch {
 	id := int64(0)
 	return int64Batch([]string{"id", "y"}, n, func(column int) int64 {
 		if column == 0 {

@@ -34,8 +34,8 @@ func (c timeCost) metrics(n int64, unit string) map[string]float64 {
 	return m
 }
 
-// orRuns returns n, or the default of 3 repetitions if n is not positive.
-func orRuns(n int) int {
+// runsOrDefault returns n, or the default of 3 repetitions if n is not positive.
+func runsOrDefault(n int) int {
 	if n < 1 {
 		return 3
 	}
@@ -84,8 +84,8 @@ func ctxError(ctx context.Context, what string) error {
 	return nil
 }
 
-// orAll sets an empty list to its default.
-func orAll[T any](v *[]T, def ...T) {
+// setDefaultIfEmpty sets an empty list to its default.
+func setDefaultIfEmpty[T any](v *[]T, def ...T) {
 	if len(*v) == 0 {
 		*v = def
 	}

@@ -44,7 +44,7 @@ func TestStreamTiny(t *testing.T) {
 
 func TestKernelsTiny(t *testing.T) {
 	r, err := Kernels(t.Context(), KernelsConfig{Products: []Product{{"NN", 8, 9, 10}, {"TN", 3, 4, 5}, {"NT", 1, 7, 2}}, Least: time.Microsecond, Runs: 2})
-	checked(t, r, err, 2*3*len(kernel.Levels()))
+	checked(t, r, err, 2*3*len(kernel.SupportedLevels()))
 }
 
 func TestSnapshotsTiny(t *testing.T) {
@@ -63,7 +63,7 @@ func TestSwapTiny(t *testing.T) {
 }
 
 func TestFreshnessTiny(t *testing.T) {
-	testrun.OnlyLong(t, "it replays a stream for each way to publish")
+	testrun.SkipUnlessLong(t, "it replays a stream for each way to publish")
 	r, err := Freshness(t.Context(), FreshnessConfig{Dir: t.TempDir(), Lasts: time.Second, Rows: 10_000, StreamRate: 500, Period: 20_000})
 	checked(t, r, err, 2+2*5)
 }
@@ -90,7 +90,7 @@ func TestSchedule(t *testing.T) {
 			now := float64(row) / 1000
 			knows := float64(m[v.use[v.snapshotIndexAt(row)]].Examples) / 1000
 			if knows+late > now+1e-9 {
-				t.Fatalf("%s: at %v s a version of %v s answers", v.row.name(), now, knows)
+				t.Fatalf("%s: at %v s a version of %v s answers", v.row.publishPolicyName(), now, knows)
 			}
 			oldest := now - late - v.row.Interval.Seconds() - 1
 			if v.row.Kills {
@@ -102,7 +102,7 @@ func TestSchedule(t *testing.T) {
 				oldest = min(oldest, max(oldest, float64(cfg.warmUpRows())/1000-late-1))
 			}
 			if knows < oldest {
-				t.Fatalf("%s: at %v s a version of %v s answers", v.row.name(), now, knows)
+				t.Fatalf("%s: at %v s a version of %v s answers", v.row.publishPolicyName(), now, knows)
 			}
 		}
 	}

@@ -75,7 +75,7 @@ func Overload(ctx context.Context, cfg OverloadConfig) (*report.Report, error) {
 		Serving: serving.Events{OnLive: func(model string, _ int64, _ tidemill.Cut, _ time.Time) { live <- model }, OnRefused: refusals.record},
 	}, func(ctx context.Context, n *launch.LocalNode) error {
 		for _, m := range overloaded {
-			if err := writeSynthetic(ctx, n.Bucket(), clicks, m.name, m.job, 1, 1<<20); err != nil {
+			if err := writeSyntheticVersion(ctx, n.Bucket(), clicks, m.name, m.job, 1, 1<<20); err != nil {
 				return err
 			}
 			chain, err := registry.ChampionChain(n.Bucket(), m.name)
@@ -92,7 +92,7 @@ func Overload(ctx context.Context, cfg OverloadConfig) (*report.Report, error) {
 			}
 			var rows []arrow.RecordBatch
 			for i := range prepared {
-				rows = append(rows, requestRows(clicks, int64(1000+i*m.rows), m.rows))
+				rows = append(rows, clickRequestRows(clicks, int64(1000+i*m.rows), m.rows))
 			}
 			var (
 				send requestFunc

@@ -22,7 +22,7 @@ import (
 func jsonRequester(addr, model string, rows []arrow.RecordBatch) (a requestFunc, done func(), err error) {
 	var bodies [][]byte
 	for _, rec := range rows {
-		b, err := inferBody(rec)
+		b, err := encodeInferRequestJSON(rec)
 		if err != nil {
 			return nil, nil, err
 		}

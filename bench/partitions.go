@@ -133,7 +133,7 @@ func (cfg *PartitionsConfig) applyDefaults() error {
 	setDefault(&cfg.Rows, 20_000)
 	setDefault(&cfg.Rate, 1000)
 	setDefault(&cfg.Rules, tidemill.RulesNow)
-	orAll(&cfg.Partitions, 4, 16, 64, 256)
+	setDefaultIfEmpty(&cfg.Partitions, 4, 16, 64, 256)
 	for _, list := range []struct {
 		what   string
 		chosen *[]string
@@ -143,7 +143,7 @@ func (cfg *PartitionsConfig) applyDefaults() error {
 		{"layout", &cfg.Layouts, []string{layoutTurn, layoutZipf}},
 		{"arrival", &cfg.Arrivals, []string{arrivalBacklog, arrivalLive}},
 	} {
-		orAll(list.chosen, list.known...)
+		setDefaultIfEmpty(list.chosen, list.known...)
 		for i, v := range *list.chosen {
 			if !slices.Contains(list.known, v) || slices.Index(*list.chosen, v) < i {
 				return tidemill.Invalid("the %s %q is unknown or named twice", "use "+strings.Join(list.known, ", "), list.what, v)
@@ -158,7 +158,7 @@ func (cfg *PartitionsConfig) applyDefaults() error {
 
 // csvLines returns the header and the rows as lines of CSV. The layout zipf adds each row's time, and a key that is independent of the label.
 func (cfg *PartitionsConfig) csvLines(layout string) ([][]byte, error) {
-	data, err := exampleRows("power/elec2.csv.gz")
+	data, err := readCompressedExample("power/elec2.csv.gz")
 	if err != nil {
 		return nil, err
 	}

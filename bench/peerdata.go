@@ -55,7 +55,7 @@ func WritePeerRows(ctx context.Context, dir string, clicks *workload.Clicks, row
 	if err != nil {
 		return err
 	}
-	w := &peerWriter{dir: dir, clicks: clicks, model: m}
+	w := &peerDataWriter{dir: dir, clicks: clicks, model: m}
 	err = w.write(ctx, rows, progress)
 	if err = errors.Join(err, w.close()); err != nil {
 		return fmt.Errorf("the rows for peers cannot be written: %w", err)
@@ -86,8 +86,8 @@ func (cfg *PeersConfig) writeParquet(ctx context.Context, path string) (err erro
 	return errors.Join(err, w.Close())
 }
 
-// peerWriter writes the files of WritePeerRows.
-type peerWriter struct {
+// peerDataWriter writes the files of WritePeerRows.
+type peerDataWriter struct {
 	dir    string
 	clicks *workload.Clicks
 	model  *model.Model
@@ -108,7 +108,7 @@ func npyHeader(kind string, shape string) []byte {
 	return append(b, head...)
 }
 
-func (w *peerWriter) open(name string, header []byte) (*bufio.Writer, error) {
+func (w *peerDataWriter) open(name string, header []byte) (*bufio.Writer, error) {
 	f, err := os.Create(filepath.Join(w.dir, name))
 	if err != nil {
 		return nil, err
@@ -119,7 +119,7 @@ func (w *peerWriter) open(name string, header []byte) (*bufio.Writer, error) {
 	return out, err
 }
 
-func (w *peerWriter) close() error {
+func (w *peerDataWriter) close() error {
 	var errs []error
 	for i, f := range w.files {
 		errs = append(errs, w.outs[i].Flush(), f.Close())
@@ -127,7 +127,7 @@ func (w *peerWriter) close() error {
 	return errors.Join(errs...)
 }
 
-func (w *peerWriter) write(ctx context.Context, rows int64, progress func(int64)) error {
+func (w *peerDataWriter) write(ctx context.Context, rows int64, progress func(int64)) error {
 	labels, err := w.open("labels.npy", npyHeader("f4", fmt.Sprintf("%d,", rows)))
 	if err != nil {
 		return err
@@ -164,7 +164,7 @@ func (w *peerWriter) write(ctx context.Context, rows int64, progress func(int64)
 			err = fmt.Errorf("%d numbers and %d ids for %d rows: %w", in.Width, len(in.IDs), n, tidemill.ErrInvalid)
 		}
 		if err == nil {
-			err = errors.Join(writeFloats(labels, in.Labels), writeFloats(numbers, in.Dense), lowBits(ids, in.IDs))
+			err = errors.Join(writeFloats(labels, in.Labels), writeFloats(numbers, in.Dense), writeLowIDBits(ids, in.IDs))
 		}
 		for i := 0; i < n && err == nil; i++ {
 			line = line[:0]
@@ -209,7 +209,7 @@ func writeFloats(w *bufio.Writer, v []float32) error {
 	return nil
 }
 
-func lowBits(w *bufio.Writer, ids []uint64) error {
+func writeLowIDBits(w *bufio.Writer, ids []uint64) error {
 	for _, id := range ids {
 		if _, err := w.Write(binary.LittleEndian.AppendUint32(w.AvailableBuffer(), uint32(id&(1<<PeerBits-1)))); err != nil {
 			return err

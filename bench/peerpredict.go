@@ -31,8 +31,8 @@ const predictRows = 128
 // predictFor is the duration of one inference measurement.
 const predictFor = 2 * time.Second
 
-// comparesInference reports whether the run includes the inference comparison.
-func (cfg *PeersConfig) comparesInference() bool {
+// includesInference reports whether the run includes the inference comparison.
+func (cfg *PeersConfig) includesInference() bool {
 	return slices.Contains(cfg.Models, predictModel) && slices.Contains(cfg.Only, "onnx")
 }
 
@@ -47,7 +47,7 @@ func (cfg *PeersConfig) compareInference(ctx context.Context, env *pythonEnv, lo
 		return []PeerResult{res}, nil
 	}
 	clicks := &workload.Clicks{Seed: cfg.Seed}
-	files, err := syntheticFiles(clicks, "clicks", ClicksJobConfig{Model: tidemill.DeepFM}, 1, 64<<20)
+	files, err := syntheticVersionFiles(clicks, "clicks", ClicksJobConfig{Model: tidemill.DeepFM}, 1, 64<<20)
 	if err != nil {
 		return nil, err
 	}
@@ -63,10 +63,10 @@ func (cfg *PeersConfig) compareInference(ctx context.Context, env *pythonEnv, lo
 		}
 	}()
 	for first := int64(0); first+predictRows <= knownRows; first += predictRows {
-		requests = append(requests, requestRows(clicks, first, predictRows))
+		requests = append(requests, clickRequestRows(clicks, first, predictRows))
 	}
 	dir := filepath.Join(cfg.Dir, "predictions")
-	if err := writePredictions(dir, files, m, requests); err != nil {
+	if err := writePeerInferenceFiles(dir, files, m, requests); err != nil {
 		return nil, err
 	}
 	rival := &peerSystem{"ONNX Runtime", "onnx", "onnx_peer.py", []string{"--threads", fmt.Sprint(runtime.GOMAXPROCS(0)), "--seconds", fmt.Sprint(predictFor.Seconds())}}
@@ -122,16 +122,16 @@ func measurePredictRate(ctx context.Context, m *predict.Model, requests []arrow.
 	return float64(all) / time.Since(start).Seconds(), err
 }
 
-// writePredictions writes the files that the peer needs to compute the same predictions:
+// writePeerInferenceFiles writes the files that the peer needs to compute the same predictions:
 //   - one file for each table and tensor of weights, under its name
 //   - ids.npy, [requests × rows × fields] int64, the row of factors.npy for each categorical value
 //   - x.npy, the numeric features after the transforms
 //   - want.npy, Tidemill's predictions
-func writePredictions(dir string, files *snapshot.VersionFiles, m *predict.Model, requests []arrow.RecordBatch) error {
+func writePeerInferenceFiles(dir string, files *snapshot.VersionFiles, m *predict.Model, requests []arrow.RecordBatch) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("the rows for peers cannot be written: %w", err)
 	}
-	w := &peerWriter{dir: dir}
+	w := &peerDataWriter{dir: dir}
 	err := w.writeInferenceData(files, m, requests)
 	err2 := w.close()
 	if err == nil {
@@ -143,7 +143,7 @@ func writePredictions(dir string, files *snapshot.VersionFiles, m *predict.Model
 	return nil
 }
 
-func (w *peerWriter) writeInferenceData(files *snapshot.VersionFiles, m *predict.Model, requests []arrow.RecordBatch) error {
+func (w *peerDataWriter) writeInferenceData(files *snapshot.VersionFiles, m *predict.Model, requests []arrow.RecordBatch) error {
 	table := &files.Tables[0]
 	if err := w.writeFloatArray(table.Name, []int{len(table.IDs), table.Dim}, table.Weights); err != nil {
 		return err
@@ -197,7 +197,7 @@ func (w *peerWriter) writeInferenceData(files *snapshot.VersionFiles, m *predict
 }
 
 // writeFloatArray writes a float32 array to the file name.npy.
-func (w *peerWriter) writeFloatArray(name string, shape []int, values []float32) error {
+func (w *peerDataWriter) writeFloatArray(name string, shape []int, values []float32) error {
 	out, err := w.open(name+".npy", npyHeader("f4", formatShape(shape...)))
 	if err != nil {
 		return err

@@ -129,8 +129,8 @@ type comparison struct {
 	parquet bool
 }
 
-// fromFile returns a variant of c that starts from the Parquet file. It includes only the peers that can read the file.
-func (c *comparison) fromFile() comparison {
+// withParquetInput returns a variant of c that starts from the Parquet file. It includes only the peers that can read the file.
+func (c *comparison) withParquetInput() comparison {
 	out := comparison{name: c.name + "/" + fromParquet, job: c.job, parquet: true}
 	for _, p := range c.peers {
 		if p.script == "tf.py" || p.script == "torch_peer.py" {
@@ -207,7 +207,7 @@ func (cfg *PeersConfig) comparisons() []comparison {
 			chosen = append(chosen, c)
 		}
 		if slices.Contains(cfg.Sources, fromParquet) {
-			chosen = append(chosen, c.fromFile())
+			chosen = append(chosen, c.withParquetInput())
 		}
 	}
 	return slices.DeleteFunc(chosen, func(c comparison) bool { return len(c.peers) == 0 })
@@ -243,13 +243,13 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 	if gemm && !slices.Contains(locks, "vw") {
 		locks = append(locks, "vw") // "vw" is the smallest lock file that includes numpy, and thus OpenBLAS
 	}
-	if cfg.comparesInference() {
+	if cfg.includesInference() {
 		locks = append(locks, "onnx")
 	}
-	if cfg.comparesHistory() && cfg.Ratings != "" && !slices.Contains(locks, "torch") {
+	if cfg.includesHistoryModel() && cfg.Ratings != "" && !slices.Contains(locks, "torch") {
 		locks = append(locks, "torch")
 	}
-	env, err := setUp(ctx, cfg.Venv, cfg.Python, filepath.Join(cfg.Dir, "scripts"), locks, func(s string) { logf("%s", s) })
+	env, err := setUpPythonEnv(ctx, cfg.Venv, cfg.Python, filepath.Join(cfg.Dir, "scripts"), locks, func(s string) { logf("%s", s) })
 	if err != nil {
 		return nil, nil, err
 	}
@@ -283,14 +283,14 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 		}
 		add(results)
 	}
-	if cfg.comparesHistory() {
+	if cfg.includesHistoryModel() {
 		results, err := cfg.compareHistoryModel(ctx, r, env, logf)
 		if err != nil {
 			return nil, nil, err
 		}
 		add(results)
 	}
-	if cfg.comparesInference() {
+	if cfg.includesInference() {
 		results, err := cfg.compareInference(ctx, env, logf)
 		if err != nil {
 			return nil, nil, err
@@ -334,7 +334,7 @@ func (cfg *PeersConfig) applyDefaults() error {
 	if cfg.NewParquet != nil {
 		sources = append(sources, fromParquet)
 	}
-	orAll(&cfg.Sources, sources...)
+	setDefaultIfEmpty(&cfg.Sources, sources...)
 	for _, s := range cfg.Sources {
 		if !slices.Contains(sources, s) {
 			return tidemill.Invalid("unknown source %q", "use "+strings.Join(sources, ", "), s)
@@ -358,7 +358,7 @@ func (cfg *PeersConfig) applyDefaults() error {
 	if cfg.Rows < 1000 || cfg.Pairs < 1 {
 		return tidemill.Invalid("%d pairs over %d rows", "give at least 1 pair and 1000 rows", cfg.Pairs, cfg.Rows)
 	}
-	if len(cfg.comparisons()) == 0 && !(slices.Contains(cfg.Models, "gemm") && slices.Contains(cfg.Only, "openblas")) && !cfg.comparesInference() && !cfg.comparesHistory() {
+	if len(cfg.comparisons()) == 0 && !(slices.Contains(cfg.Models, "gemm") && slices.Contains(cfg.Only, "openblas")) && !cfg.includesInference() && !cfg.includesHistoryModel() {
 		return tidemill.Invalid("none of the selected peers supports %s", "select other peers or models", strings.Join(cfg.Models, " or "))
 	}
 	return nil
@@ -526,7 +526,7 @@ func (e *pythonEnv) runPeerPass(ctx context.Context, p *peerSystem, rows string)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("it failed: %s: %w", whyFailed(err, stderr.String()), tidemill.ErrUnavailable)
+		return nil, fmt.Errorf("it failed: %s: %w", explainPeerFailure(err, stderr.String()), tidemill.ErrUnavailable)
 	}
 	var got passResult
 	if err := json.Unmarshal([]byte(peerenv.LastLine(string(out))), &got); err != nil || got.Speed <= 0 {
@@ -535,9 +535,9 @@ func (e *pythonEnv) runPeerPass(ctx context.Context, p *peerSystem, rows string)
 	return &got, nil
 }
 
-// whyFailed explains why a peer's process failed. Python prints its exception on the last line of stderr, but prints
+// explainPeerFailure explains why a peer's process failed. Python prints its exception on the last line of stderr, but prints
 // nothing if a signal kills it.
-func whyFailed(err error, stderr string) string {
+func explainPeerFailure(err error, stderr string) string {
 	last := peerenv.LastLine(stderr)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() && last != "" {
 		return last
@@ -555,7 +555,7 @@ func whyFailed(err error, stderr string) string {
 // compareGEMM compares Tidemill's matrix products with those of OpenBLAS at the same instruction level.
 func (cfg *PeersConfig) compareGEMM(ctx context.Context, env *pythonEnv, logf func(string, ...any)) ([]PeerResult, error) {
 	var levels []kernel.Level
-	for _, l := range kernel.Levels() {
+	for _, l := range kernel.SupportedLevels() {
 		if coreTypes[l] != "" {
 			levels = append(levels, l)
 		}
@@ -585,7 +585,7 @@ func (cfg *PeersConfig) compareGEMM(ctx context.Context, env *pythonEnv, logf fu
 			var own, other []*passResult
 			for _, r := range rounds {
 				for s, to := range map[string]*[]*passResult{l.String(): &own, "openblas-" + strings.ToLower(coreTypes[l]): &other} {
-					if v := nilIfNaN(r.Median(kernelName(s, p), "GFLOP/s")); v != nil {
+					if v := nilIfNaN(r.Median(kernelResultName(s, p), "GFLOP/s")); v != nil {
 						*to = append(*to, &passResult{Speed: *v})
 					} else {
 						*to = append(*to, nil)
@@ -593,7 +593,7 @@ func (cfg *PeersConfig) compareGEMM(ctx context.Context, env *pythonEnv, logf fu
 				}
 			}
 			res := comparePasses(own, other)
-			res.Workload, res.Metric, res.PeerName = "gemm/"+kernelName(l.String(), p), "GFLOP/s", "OpenBLAS "+coreTypes[l]
+			res.Workload, res.Metric, res.PeerName = "gemm/"+kernelResultName(l.String(), p), "GFLOP/s", "OpenBLAS "+coreTypes[l]
 			res.TidemillQuality, res.PeerQuality, res.TidemillRSS, res.PeerRSS, res.TidemillCPU, res.PeerCPU = nil, nil, nil, nil, nil, nil
 			if res.Pairs == 0 {
 				res.Error = "OpenBLAS did not select the kernels of this level"

@@ -232,11 +232,11 @@ func TestDelayedPeer(t *testing.T) {
 		}
 	}
 	env := &pythonEnv{python: "sh", scripts: dir}
-	if p, err := env.runDelayed(t.Context(), &peerSystem{script: "direct"}, dir, 2, 0, 0); err != nil || p.Speed != 5 {
+	if p, err := env.runPeerWithNetworkDelay(t.Context(), &peerSystem{script: "direct"}, dir, 2, 0, 0); err != nil || p.Speed != 5 {
 		t.Errorf("%+v, %v", p, err)
 	}
 	for script, want := range map[string]string{"direct": "bypassed the delay", "fails": "ValueError"} {
-		if _, err := env.runDelayed(t.Context(), &peerSystem{script: script}, dir, 2, 0, 1); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := env.runPeerWithNetworkDelay(t.Context(), &peerSystem{script: script}, dir, 2, 0, 1); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", script, err)
 		}
 	}
@@ -244,7 +244,7 @@ func TestDelayedPeer(t *testing.T) {
 
 func TestAKilledPeerIsExplained(t *testing.T) {
 	err := exec.CommandContext(t.Context(), "sh", "-c", "kill -KILL $$").Run()
-	if why := whyFailed(err, "a warning\n"); !strings.Contains(why, "lack of memory") || !strings.HasSuffix(why, "a warning") {
+	if why := explainPeerFailure(err, "a warning\n"); !strings.Contains(why, "lack of memory") || !strings.HasSuffix(why, "a warning") {
 		t.Error(why)
 	}
 }

@@ -35,9 +35,9 @@ type taskMessage struct {
 	ended string // why the task has ended; empty while it runs
 }
 
-// runDelayed runs one pass of a peer that has several processes, behind a delay. It is an error if fewer than leastBytes pass the
+// runPeerWithNetworkDelay runs one pass of a peer that has several processes, behind a delay. It is an error if fewer than leastBytes pass the
 // proxies during the timed part.
-func (e *pythonEnv) runDelayed(ctx context.Context, p *peerSystem, rows string, tasks int, delay time.Duration, leastBytes int64) (*passResult, error) {
+func (e *pythonEnv) runPeerWithNetworkDelay(ctx context.Context, p *peerSystem, rows string, tasks int, delay time.Duration, leastBytes int64) (*passResult, error) {
 	shared, err := os.MkdirTemp(e.scripts, "shared-")
 	if err != nil {
 		return nil, err
@@ -59,7 +59,7 @@ func (e *pythonEnv) runDelayed(ctx context.Context, p *peerSystem, rows string, 
 		pids = append(pids, t.cmd.Process.Pid)
 		readers.Go(func() { t.forwardMessages(ctx, messages) })
 	}
-	got, err := serveTasks(ctx, messages, network, pids)
+	got, err := answerPeerProcesses(ctx, messages, network, pids)
 	if err == nil && got.Bytes < float64(leastBytes) {
 		return nil, fmt.Errorf("its traffic bypassed the delay: %.0f bytes passed the proxies, and its gradients alone have %d: %w", got.Bytes, leastBytes, tidemill.ErrCorrupt)
 	}
@@ -95,14 +95,14 @@ func (t *peerTask) forwardMessages(ctx context.Context, messages chan<- taskMess
 	}
 	why := "a task ended without a result"
 	if err := t.cmd.Wait(); err != nil {
-		why = whyFailed(err, t.stderr.String())
+		why = explainPeerFailure(err, t.stderr.String())
 	}
 	send(taskMessage{from: t, ended: why})
 }
 
-// serveTasks answers the tasks' requests until one prints the result. The result's bytes, processor time and memory are those of
+// answerPeerProcesses answers the tasks' requests until one prints the result. The result's bytes, processor time and memory are those of
 // all tasks, and the processor time includes the proxies.
-func serveTasks(ctx context.Context, messages <-chan taskMessage, network *delaynet.Network, pids []int) (*passResult, error) {
+func answerPeerProcesses(ctx context.Context, messages <-chan taskMessage, network *delaynet.Network, pids []int) (*passResult, error) {
 	var proxies []*delaynet.Proxy
 	clocks := map[string]passResult{} // resource counters, sampled at the tasks' "start" and "stop" messages
 	for {

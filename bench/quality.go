@@ -200,7 +200,7 @@ func Quality(ctx context.Context, cfg QualityConfig) ([]QualityResult, error) {
 	}
 	slices.Sort(locks)
 	locks = slices.Compact(locks)
-	env, err := setUp(ctx, cfg.Venv, cfg.Python, filepath.Join(cfg.Dir, "scripts"), locks, cfg.Say)
+	env, err := setUpPythonEnv(ctx, cfg.Venv, cfg.Python, filepath.Join(cfg.Dir, "scripts"), locks, cfg.Say)
 	if err != nil {
 		return nil, err
 	}
@@ -300,7 +300,7 @@ func (e *pythonEnv) runQualityTrial(ctx context.Context, cfg *QualityConfig, s d
 
 // measureOnline measures Tidemill and the online learners in one pass over all rows.
 func (t *qualityTrial) measureOnline(ctx context.Context, r *QualityResult) error {
-	return errors.Join(t.onlinePeers(ctx, r), measureOwn(ctx, t.cfg, t.set, t.table, &t.label, r))
+	return errors.Join(t.runOnlinePeers(ctx, r), measureTidemillQuality(ctx, t.cfg, t.set, t.table, &t.label, r))
 }
 
 // learnProcess is a process of `tidemill learn` that has learned a file and serves the model.
@@ -353,9 +353,9 @@ func (l *learnProcess) stop() error {
 	return errors.Join(err, os.RemoveAll(l.dir))
 }
 
-// measureOwn runs `tidemill learn` on the table, and scores each row with the version that was serving when the row
+// measureTidemillQuality runs `tidemill learn` on the table, and scores each row with the version that was serving when the row
 // arrived.
-func measureOwn(ctx context.Context, cfg *QualityConfig, s dataset, table *tableload.Table, label *tidemill.LabelSpec, r *QualityResult) error {
+func measureTidemillQuality(ctx context.Context, cfg *QualityConfig, s dataset, table *tableload.Table, label *tidemill.LabelSpec, r *QualityResult) error {
 	// no label delay, because the other online learners also get each label at once
 	l, err := startLearn(ctx, cfg, s.File, s.Label, "--delay", "0")
 	if err != nil {

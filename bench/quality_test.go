@@ -106,7 +106,7 @@ func TestPredictionsInTheTablesOrder(t *testing.T) {
 		{three, []string{"c", "a", "b"}, []float64{0.5, 0.3, 0.2}, []float64{0.3, 0.2, 0.5}},
 		{three, []string{"a", "c"}, []float64{0.25}, []float64{0.75, 0, 0.25}},
 	} {
-		if got := inOrderOf(c.label, c.classes, c.p); !slices.Equal(got, c.want) {
+		if got := reorderClassOutputs(c.label, c.classes, c.p); !slices.Equal(got, c.want) {
 			t.Errorf("%v of the classes %v: %v, want %v", c.p, c.classes, got, c.want)
 		}
 	}
@@ -116,7 +116,7 @@ func TestPredictionsInTheTablesOrder(t *testing.T) {
 // other rows.
 func TestStreamJobStatesItsDelay(t *testing.T) {
 	for _, chunk := range []int{1, 2, 50} {
-		job, err := streamJobFile(tidemill.LabelSpec{Column: "y", Type: tidemill.Multiclass, Classes: []string{"a", "b", "c"}}, chunk)
+		job, err := endlessJobJSON(tidemill.LabelSpec{Column: "y", Type: tidemill.Multiclass, Classes: []string{"a", "b", "c"}}, chunk)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -74,7 +74,7 @@ func measureDetection(path string, skipped int) (Detection, error) {
 	}
 
 	label, score := slices.Index(rows[0], "label"), slices.Index(rows[0], "prediction")
-	sheet := evalmetrics.NewScores(tidemill.LabelSpec{Type: tidemill.Binary})
+	sheet := evalmetrics.NewRankingScoreSet(tidemill.LabelSpec{Type: tidemill.Binary})
 	for _, row := range rows[1+skipped:] {
 		y, errLabel := strconv.ParseFloat(row[label], 64)
 		x, errScore := strconv.ParseFloat(row[score], 32)

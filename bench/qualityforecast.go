@@ -69,7 +69,7 @@ func (cfg *QualityConfig) runPeers(ctx context.Context, protocol, venv, lock str
 	if cfg.File != "" {
 		return tidemill.Invalid("the protocol %s has its own data", "to measure on a file, use tidemill backtest or tidemill evaluate", protocol)
 	}
-	env, err := setUp(ctx, venv, cfg.Python, filepath.Join(cfg.Dir, "scripts"), []string{lock}, cfg.Say)
+	env, err := setUpPythonEnv(ctx, venv, cfg.Python, filepath.Join(cfg.Dir, "scripts"), []string{lock}, cfg.Say)
 	if err != nil {
 		return err
 	}

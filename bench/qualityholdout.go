@@ -15,12 +15,12 @@ import (
 	"github.com/tidemill/tidemill/internal/tableload"
 )
 
-// firstRows returns how many of n rows are used for training. The remaining rows are the holdout set.
-func firstRows(n int64) int64 { return n * 7 / 10 }
+// trainingRowCount returns how many of n rows are used for training. The remaining rows are the holdout set.
+func trainingRowCount(n int64) int64 { return n * 7 / 10 }
 
 // measureHoldout measures gradient boosting and Tidemill on the last rows of a table, after training on the others.
 func (t *qualityTrial) measureHoldout(ctx context.Context, r *QualityResult) error {
-	first, err := countLabelled(ctx, t.table, &t.label, firstRows(t.table.Rows()))
+	first, err := countLabelled(ctx, t.table, &t.label, trainingRowCount(t.table.Rows()))
 	if err != nil {
 		return err
 	}
@@ -48,10 +48,10 @@ func (t *qualityTrial) measureHoldout(ctx context.Context, r *QualityResult) err
 // holdoutLoss runs `tidemill learn` on the first rows of a table, and returns the served model's mean loss on the
 // remaining rows. It returns nil if no version serves. No label delay is given, so the model expects no further labels.
 func holdoutLoss(ctx context.Context, cfg *QualityConfig, s dataset, table *tableload.Table, label *tidemill.LabelSpec) (*float64, error) {
-	cut := firstRows(table.Rows())
+	cut := trainingRowCount(table.Rows())
 	name := filepath.Join(cfg.Dir, s.Set+".arrow")
 	defer os.Remove(name)
-	if err := writeFirst(ctx, name, table, cut); err != nil {
+	if err := writeFirstRows(ctx, name, table, cut); err != nil {
 		return nil, err
 	}
 	l, err := startLearn(ctx, cfg, name, s.Label)
@@ -69,7 +69,7 @@ func holdoutLoss(ctx context.Context, cfg *QualityConfig, s dataset, table *tabl
 	}
 	defer end()
 	scale.newest, scale.first = version, cut
-	if err := scale.loadWindows(ctx, version); err != nil {
+	if err := scale.loadWindowPlan(ctx, version); err != nil {
 		return nil, err
 	}
 	loss, err := scale.meanLoss(ctx, table, []servingPeriod{{version, cut, cut}})
@@ -91,9 +91,9 @@ func countLabelled(ctx context.Context, table *tableload.Table, label *tidemill.
 	return have, err
 }
 
-// writeFirst writes the first n rows to an Arrow file, keeping their types. It omits columns that merely number the
+// writeFirstRows writes the first n rows to an Arrow file, keeping their types. It omits columns that merely number the
 // rows of a shuffled table.
-func writeFirst(ctx context.Context, name string, table *tableload.Table, n int64) error {
+func writeFirstRows(ctx context.Context, name string, table *tableload.Table, n int64) error {
 	counting := map[string]bool{}
 	for _, c := range table.Counting {
 		counting[c] = true

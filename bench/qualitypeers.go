@@ -50,14 +50,14 @@ func (t *qualityTrial) idColumns() string {
 func (t *qualityTrial) runPeers(ctx context.Context, script peerScript, out any, args ...string) error {
 	rows := filepath.Join(t.cfg.Dir, "peer.csv")
 	defer os.Remove(rows)
-	if err := t.table.WriteNumbered(ctx, rows, &t.label); err != nil {
+	if err := t.table.WriteNumericLabelCSV(ctx, rows, &t.label); err != nil {
 		return err
 	}
 	args = append([]string{"--task", t.label.Type, "--classes", fmt.Sprint(max(2, len(t.label.Classes)))}, args...)
 	var entry string
 	if t.cfg.Cache != "" {
 		var err error
-		if entry, err = t.cacheEntry(script, rows, args); err != nil {
+		if entry, err = t.cacheFileName(script, rows, args); err != nil {
 			return err
 		}
 		if text, err := os.ReadFile(entry); err == nil && json.Valid(text) { // an interrupted write leaves invalid JSON, which is ignored
@@ -82,8 +82,8 @@ func (t *qualityTrial) runPeers(ctx context.Context, script peerScript, out any,
 	return os.WriteFile(entry, text, 0o644)
 }
 
-// cacheEntry returns the name of the file that holds a script's result.
-func (t *qualityTrial) cacheEntry(script peerScript, rows string, args []string) (string, error) {
+// cacheFileName returns the name of the file that holds a script's result.
+func (t *qualityTrial) cacheFileName(script peerScript, rows string, args []string) (string, error) {
 	code := []string{filepath.Join(t.env.scripts, script.name)}
 	for _, name := range script.uses {
 		code = append(code, filepath.Join(t.env.scripts, name))
@@ -133,8 +133,8 @@ func (r *QualityResult) noteMissing(peers map[string]string) {
 	}
 }
 
-// onlinePeers runs Vowpal Wabbit and River on all rows.
-func (t *qualityTrial) onlinePeers(ctx context.Context, r *QualityResult) error {
+// runOnlinePeers runs Vowpal Wabbit and River on all rows.
+func (t *qualityTrial) runOnlinePeers(ctx context.Context, r *QualityResult) error {
 	if err := t.env.missing["vw"]; err != nil {
 		r.noteMissing(map[string]string{"vw": err.Error()})
 		return nil

@@ -57,7 +57,7 @@ const (
 
 func recoverySpec() string {
 	s := fmt.Sprintf("model: %s\nstream: {topic: %s, from: earliest}\nlabel: {column: y, positive: 1}\nfeatures:\n", recoveryJob, recoveryJob)
-	for _, c := range recoveryNames() {
+	for _, c := range recoveryColumnNames() {
 		s += fmt.Sprintf("  - {name: %s, column: %s, hash: {}}\n", c, c)
 	}
 	// Training rounds are so small that each burst of rows is spread over all workers. A killed worker then always
@@ -69,7 +69,7 @@ gate: {mode: off}
 `
 }
 
-func recoveryNames() []string {
+func recoveryColumnNames() []string {
 	names := make([]string, recoveryColumns)
 	for i := range names {
 		names[i] = fmt.Sprintf("c%d", i)
@@ -77,15 +77,15 @@ func recoveryNames() []string {
 	return names
 }
 
-// writeRecovery writes a CSV file in which column c holds value(row, c). The labels are random.
-func writeRecovery(name string, rows int, r *rand.Rand, value func(row, column int) int) (err error) {
+// writeRecoveryCSV writes a CSV file in which column c holds value(row, c). The labels are random.
+func writeRecoveryCSV(name string, rows int, r *rand.Rand, value func(row, column int) int) (err error) {
 	out, err := os.Create(name)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
 	w := bufio.NewWriter(out)
-	for _, c := range recoveryNames() {
+	for _, c := range recoveryColumnNames() {
 		fmt.Fprint(w, c, ",")
 	}
 	fmt.Fprintln(w, "y")
@@ -160,12 +160,12 @@ func (m *recoveryRun) run(ctx context.Context) error {
 	r := rand.New(rand.NewPCG(m.cfg.Seed, 1))
 	fill := filepath.Join(m.cfg.Dir, "fill.csv")
 	rows := (m.cfg.Rows + recoveryColumns - 1) / recoveryColumns
-	if err := writeRecovery(fill, rows, r, func(row, _ int) int { return row }); err != nil {
+	if err := writeRecoveryCSV(fill, rows, r, func(row, _ int) int { return row }); err != nil {
 		return fmt.Errorf("the rows cannot be written: %w", err)
 	}
 	up, cancel := m.withTimeout(ctx)
 	defer cancel()
-	if err := m.fleet.start(up, m.fleet.nodes[0]); err != nil {
+	if err := m.fleet.launchAndAwaitReady(up, m.fleet.nodes[0]); err != nil {
 		return err
 	}
 	if err := m.fleet.startAll(up); err != nil {
@@ -198,7 +198,7 @@ func (m *recoveryRun) run(ctx context.Context) error {
 	if err := m.appendSteadily(all, rows); err != nil {
 		return err
 	}
-	load, err := newLoad([]string{m.fleet.withRole(node.RoleServing)[0].grpc.Inside}, recoveryQueries(rows))
+	load, err := newLoadGenerator([]string{m.fleet.withRole(node.RoleServing)[0].grpc.Inside}, recoveryQueries(rows))
 	if err != nil {
 		return err
 	}
@@ -229,7 +229,7 @@ func (m *recoveryRun) appendSteadily(ctx context.Context, known int) error {
 	file := filepath.Join(m.cfg.Dir, "feed.csv")
 	// An hour of rows is enough for any run. The unused rest is never appended.
 	rows := m.cfg.Rate * 60 * 60
-	if err := writeRecovery(file, min(rows, 4_000_000), r, func(int, int) int { return r.IntN(known) }); err != nil {
+	if err := writeRecoveryCSV(file, min(rows, 4_000_000), r, func(int, int) int { return r.IntN(known) }); err != nil {
 		return fmt.Errorf("the rows cannot be written: %w", err)
 	}
 	args := []string{"produce", recoveryJob, file, "--no-check", "--json", "--rate", fmt.Sprint(m.cfg.Rate), "--stream-url", m.fleet.streamURL()}
@@ -370,9 +370,9 @@ func (m *recoveryRun) killAndMeasure(ctx context.Context, prog *progressTracker,
 // recoveryQueries returns requests for rows whose ids are in the table.
 func recoveryQueries(known int) querySpec {
 	return querySpec{
-		model: recoveryJob, columns: recoveryNames(),
+		model: recoveryJob, columns: recoveryColumnNames(),
 		rows: func(r *rand.Rand) arrow.RecordBatch {
-			return int64Batch(recoveryNames(), 1+r.IntN(4), func(int) int64 { return r.Int64N(int64(known)) })
+			return int64Batch(recoveryColumnNames(), 1+r.IntN(4), func(int) int64 { return r.Int64N(int64(known)) })
 		},
 		check: func(a oipclient.Answer, rows int) string {
 			if len(a.Predictions) != rows {

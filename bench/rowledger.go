@@ -117,9 +117,9 @@ func (s *countingParams) Block(_ int, b snapshot.Block) error {
 	return nil
 }
 
-// inSteps converts the model's weights to row counts, for a job in which each row adds ±countsStep to a weight. The
+// weightsToRowCounts converts the model's weights to row counts, for a job in which each row adds ±countsStep to a weight. The
 // division is exact, because countsStep is a power of two.
-func (s *countingParams) inSteps() {
+func (s *countingParams) weightsToRowCounts() {
 	step := float32(math.Copysign(countsStep, float64(s.bias)))
 	for id := range s.counts {
 		s.counts[id] /= step
@@ -136,7 +136,7 @@ func (l *rowLedger) verifySnapshot(ctx context.Context, b *blob.Bucket, m *snaps
 		return fmt.Errorf("snapshot %d: %w", m.Number, err)
 	}
 	if edition.SummedRounds.In(m.Spec.Rules) {
-		s.inSteps()
+		s.weightsToRowCounts()
 	}
 	return l.compareCounts(s, m)
 }
@@ -201,9 +201,9 @@ type snapshotAudit struct {
 	last      *snapshot.Manifest
 }
 
-// audit compares every remaining snapshot of the job with the ledger of appended rows. It also checks that the last
+// verifyAllSnapshots compares every remaining snapshot of the job with the ledger of appended rows. It also checks that the last
 // snapshot covers all those rows, and that offsets never decrease within one history of snapshots (a lineage).
-func (l *rowLedger) audit(ctx context.Context, b *blob.Bucket) (snapshotAudit, error) {
+func (l *rowLedger) verifyAllSnapshots(ctx context.Context, b *blob.Bucket) (snapshotAudit, error) {
 	var a snapshotAudit
 	chain, err := snapshot.ManifestChain(b, countsJob)
 	if err != nil {

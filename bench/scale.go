@@ -43,7 +43,7 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 	}
 	setDefault(&cfg.Model, tidemill.DeepFM)
 	setDefault(&cfg.Rows, 200_000)
-	cfg.Runs = orRuns(cfg.Runs)
+	cfg.Runs = runsOrDefault(cfg.Runs)
 	for _, n := range cfg.Workers {
 		if n < 1 || n > 32 {
 			return nil, tidemill.Invalid("%d workers", "give 1 to 32", n)
@@ -146,7 +146,7 @@ func (cfg *ScaleConfig) measureFleet(ctx context.Context, dir string, job []byte
 	}
 	defer j.close()
 	before, known := loopbackBytes()
-	spent := f.cpu()
+	spent := f.totalCPUSeconds()
 	if err := j.submit(ctx, job); err != nil {
 		return nil, "", err
 	}
@@ -154,7 +154,7 @@ func (cfg *ScaleConfig) measureFleet(ctx context.Context, dir string, job []byte
 	if err != nil {
 		return nil, "", err
 	}
-	spent = f.cpu() - spent
+	spent = f.totalCPUSeconds() - spent
 	after, _ := loopbackBytes()
 	metrics = map[string]float64{"ns/op": 1e9 * seconds / float64(cfg.Rows), "rows/s": float64(cfg.Rows) / seconds}
 	if spent > 0 {

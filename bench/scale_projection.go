@@ -85,10 +85,10 @@ type scaleProjection struct {
 	bounds map[string]string // the bound of the last run, by the name of the result
 }
 
-func serversFor(workers int) int { return max(1, workers/2) }
+func serverCountForWorkers(workers int) int { return max(1, workers/2) }
 
-func projectedName(job string, workers int) string {
-	return fmt.Sprintf("projected/job=%s/workers=%d/ps=%d", job, workers, serversFor(workers))
+func projectionResultName(job string, workers int) string {
+	return fmt.Sprintf("projected/job=%s/workers=%d/ps=%d", job, workers, serverCountForWorkers(workers))
 }
 
 // addProjections adds the projected rates of each job on each number of workers to r.
@@ -113,12 +113,12 @@ func addProjections(ctx context.Context, cfg *ScaleConfig, r *report.Report) err
 	}
 	plot := report.Plot{Title: "Projected rows per second", YLabel: "rows/s"}
 	for _, workers := range counts {
-		plot.Categories = append(plot.Categories, fmt.Sprintf("%d workers, %d ps", workers, serversFor(workers)))
+		plot.Categories = append(plot.Categories, fmt.Sprintf("%d workers, %d ps", workers, serverCountForWorkers(workers)))
 	}
 	for _, job := range projectedJobs {
 		var names []string
 		for _, workers := range counts {
-			name := projectedName(job.name, workers)
+			name := projectionResultName(job.name, workers)
 			names = append(names, name)
 			rate := r.Median(name, "rows/s")
 			r.Note(fmt.Sprintf("%s: %.0f rows/s, %.1f times one worker; bound by %s.", name, rate, rate/r.Median(names[0], "rows/s"), p.bounds[name]))
@@ -135,7 +135,7 @@ func addProjections(ctx context.Context, cfg *ScaleConfig, r *report.Report) err
 func (p *scaleProjection) measureCluster(ctx context.Context, workers int) error {
 	dir := filepath.Join(p.cfg.Dir, "projection")
 	defer os.RemoveAll(dir)
-	counts := map[string]int{node.RoleStream: 1, node.RoleTrainer: 1, node.RolePS: serversFor(workers), node.RoleWorker: workers}
+	counts := map[string]int{node.RoleStream: 1, node.RoleTrainer: 1, node.RolePS: serverCountForWorkers(workers), node.RoleWorker: workers}
 	f, err := newFleet(p.cfg.Binary, dir, p.cfg.Seed, counts, false)
 	if err != nil {
 		return err
@@ -169,7 +169,7 @@ func (p *scaleProjection) measureCluster(ctx context.Context, workers int) error
 			if err != nil {
 				return fmt.Errorf("%s: %w", job.name, err)
 			}
-			name := projectedName(job.name, workers)
+			name := projectionResultName(job.name, workers)
 			seconds, bound := c.projectRowTime(float64(job.pulls) / float64(lanes*cmp.Or(p.cfg.Batch, projectedBatch)))
 			p.bounds[name] = bound
 			p.report.Add(name, p.cfg.Rows, map[string]float64{

@@ -32,8 +32,8 @@ type SequencerConfig struct {
 // No job that reads its topic as such a log can train faster.
 func Sequencer(ctx context.Context, cfg SequencerConfig) (*report.Report, error) {
 	setDefault(&cfg.Rows, 500_000)
-	orAll(&cfg.Partitions, 8, 256)
-	orAll(&cfg.Writes, 4096, 65536)
+	setDefaultIfEmpty(&cfg.Partitions, 8, 256)
+	setDefaultIfEmpty(&cfg.Writes, 4096, 65536)
 	if cfg.Rows < 1 || !allPositive(cfg.Partitions) || !allPositive(cfg.Writes) {
 		return nil, tidemill.Invalid("%d rows in %v partitions and writes of %v rows", "give numbers above 0", cfg.Rows, cfg.Partitions, cfg.Writes)
 	}
@@ -58,17 +58,17 @@ func (cfg *SequencerConfig) measure(ctx context.Context, r *report.Report, parti
 	defer os.RemoveAll(dir)
 	return launch.WithNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.LocalNode) error {
 		clicks := &workload.Clicks{Seed: cfg.Seed}
-		feed, err := clicksFeed(ctx, n, clicks, partitions)
+		feed, err := newClicksProducer(ctx, n, clicks, partitions)
 		if err != nil {
 			return err
 		}
 		defer feed.Close()
-		if err := putClicks(ctx, feed, clicks, 0, cfg.Rows, write); err != nil {
+		if err := produceClickRange(ctx, feed, clicks, 0, cfg.Rows, write); err != nil {
 			return err
 		}
 		name := fmt.Sprintf("partitions=%d/write=%d", partitions, write)
-		for range orRuns(cfg.Runs) {
-			took, err := measureTime(func() error { return orderClicks(ctx, n.Stream(), cfg.Rows) })
+		for range runsOrDefault(cfg.Runs) {
+			took, err := measureTime(func() error { return runSequencerOnClicks(ctx, n.Stream(), cfg.Rows) })
 			if err != nil {
 				return err
 			}
@@ -81,8 +81,8 @@ func (cfg *SequencerConfig) measure(ctx context.Context, r *report.Report, parti
 	})
 }
 
-// orderClicks runs a sequencer over the topic of clicks, and checks that it orders the given number of rows.
-func orderClicks(ctx context.Context, stream source.Stream, rows int64) error {
+// runSequencerOnClicks runs a sequencer over the topic of clicks, and checks that it orders the given number of rows.
+func runSequencerOnClicks(ctx context.Context, stream source.Stream, rows int64) error {
 	topic, err := stream.Open(ctx, topicName)
 	if err != nil {
 		return err

@@ -11,19 +11,19 @@ import (
 	pb "github.com/tidemill/tidemill/serving/servingpb"
 )
 
-// bareServer answers every prediction request with a fixed result.
-type bareServer struct {
+// fixedAnswerServer answers every prediction request with a fixed result.
+type fixedAnswerServer struct {
 	pb.UnimplementedGRPCInferenceServiceServer
 }
 
-// serveBare starts a plain grpc-go server as a baseline for comparison. Calling stop shuts it down.
-func serveBare() (addr string, stop func(), err error) {
+// startFixedAnswerServer starts a plain grpc-go server as a baseline for comparison. Calling stop shuts it down.
+func startFixedAnswerServer() (addr string, stop func(), err error) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", nil, fmt.Errorf("cannot start the bare gRPC server: %w: %w", tidemill.ErrUnavailable, err)
 	}
 	srv := grpc.NewServer()
-	pb.RegisterGRPCInferenceServiceServer(srv, bareServer{})
+	pb.RegisterGRPCInferenceServiceServer(srv, fixedAnswerServer{})
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -36,7 +36,7 @@ func serveBare() (addr string, stop func(), err error) {
 }
 
 // ModelInfer returns a prediction of zero for one row.
-func (bareServer) ModelInfer(_ context.Context, in *pb.ModelInferRequest) (*pb.ModelInferResponse, error) {
+func (fixedAnswerServer) ModelInfer(_ context.Context, in *pb.ModelInferRequest) (*pb.ModelInferResponse, error) {
 	return &pb.ModelInferResponse{
 		ModelName: in.GetModelName(), ModelVersion: "1",
 		Outputs:           []*pb.ModelInferResponse_InferOutputTensor{{Name: "prediction", Datatype: "FP32", Shape: []int64{1}}},

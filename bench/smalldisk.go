@@ -71,8 +71,8 @@ type SmallDiskKill struct {
 // Passed reports whether every row was counted exactly once and the run found no problems.
 func (r *SmallDiskResult) Passed() bool { return r.LedgerExact && len(r.Problems) == 0 }
 
-// smallDisk holds the state of one run of SmallDisk: a node with all roles, and the measurements taken from it.
-type smallDisk struct {
+// smallDiskRun holds the state of one run of SmallDisk: a node with all roles, and the measurements taken from it.
+type smallDiskRun struct {
 	cfg    SmallDiskConfig
 	args   []string // the node's command-line arguments
 	server string   // the node's RPC address, for commands
@@ -117,7 +117,7 @@ func SmallDisk(ctx context.Context, cfg SmallDiskConfig) (*SmallDiskResult, erro
 	if cfg.Disk < smallDiskMin || cfg.Rate < 0 || cfg.Kills < 0 {
 		return nil, tidemill.Invalid("a disk of %d bytes, %d bytes a second and %d kills", "give at least 64MiB, and no negative number", cfg.Disk, cfg.Rate, cfg.Kills)
 	}
-	s := &smallDisk{cfg: cfg, began: time.Now(), res: SmallDiskResult{Disk: cfg.Disk, Problems: []string{}, Kills: []SmallDiskKill{}, Dir: cfg.Dir}}
+	s := &smallDiskRun{cfg: cfg, began: time.Now(), res: SmallDiskResult{Disk: cfg.Disk, Problems: []string{}, Kills: []SmallDiskKill{}, Dir: cfg.Dir}}
 	if err := s.prepareNode(); err != nil {
 		return nil, err
 	}
@@ -133,10 +133,10 @@ func SmallDisk(ctx context.Context, cfg SmallDiskConfig) (*SmallDiskResult, erro
 }
 
 // prepareNode chooses the node's addresses, which stay the same across restarts.
-func (s *smallDisk) prepareNode() error {
+func (s *smallDiskRun) prepareNode() error {
 	f := &fleet{}
 	defer f.releasePorts()
-	var ports [3]faultnet.Port
+	var ports [3]faultnet.ForwardedPort
 	for i := range ports {
 		var err error
 		if ports[i], err = f.freePort(); err != nil {
@@ -151,12 +151,12 @@ func (s *smallDisk) prepareNode() error {
 	return os.MkdirAll(s.cfg.Dir, 0o755)
 }
 
-func (s *smallDisk) dataDir() string { return filepath.Join(s.cfg.Dir, "data") }
+func (s *smallDiskRun) dataDir() string { return filepath.Join(s.cfg.Dir, "data") }
 
 // grpcAddress returns the node's address for prediction requests.
-func (s *smallDisk) grpcAddress() string { return s.args[len(s.args)-1] }
+func (s *smallDiskRun) grpcAddress() string { return s.args[len(s.args)-1] }
 
-func (s *smallDisk) logf(format string, args ...any) {
+func (s *smallDiskRun) logf(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.cfg.Events != nil {
@@ -164,7 +164,7 @@ func (s *smallDisk) logf(format string, args ...any) {
 	}
 }
 
-func (s *smallDisk) recordProblem(format string, args ...any) {
+func (s *smallDiskRun) recordProblem(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	s.logf("PROBLEM: %s", text)
 	s.mu.Lock()
@@ -174,14 +174,14 @@ func (s *smallDisk) recordProblem(format string, args ...any) {
 	}
 }
 
-func (s *smallDisk) process() (*launch.ChildNode, string) {
+func (s *smallDiskRun) process() (*launch.ChildNode, string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.node, s.http
 }
 
 // start starts the node and waits until it is ready.
-func (s *smallDisk) start(ctx context.Context) error {
+func (s *smallDiskRun) start(ctx context.Context) error {
 	logs, err := os.OpenFile(filepath.Join(s.cfg.Dir, "node.log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
 		return err
@@ -206,7 +206,7 @@ func (s *smallDisk) start(ctx context.Context) error {
 }
 
 // runCommand runs a tidemill command against the node and decodes its JSON output into out, unless out is nil.
-func (s *smallDisk) runCommand(ctx context.Context, out any, args ...string) error {
+func (s *smallDiskRun) runCommand(ctx context.Context, out any, args ...string) error {
 	b, err := process.Run(ctx, s.cfg.Binary, append(args, "--server", s.server, "--json")...)
 	if err != nil || out == nil {
 		return err
@@ -214,13 +214,13 @@ func (s *smallDisk) runCommand(ctx context.Context, out any, args ...string) err
 	return json.Unmarshal(b, out)
 }
 
-func (s *smallDisk) run(ctx context.Context) error {
+func (s *smallDiskRun) run(ctx context.Context) error {
 	up, cancel := context.WithTimeout(ctx, s.cfg.Patient)
 	defer cancel()
 	if err := s.start(up); err != nil {
 		return err
 	}
-	rows, err := newEndless(up, s.stream, s.cfg)
+	rows, err := newEndlessProducer(up, s.stream, s.cfg)
 	if err != nil {
 		return err
 	}
@@ -229,8 +229,8 @@ func (s *smallDisk) run(ctx context.Context) error {
 	if err := n.Submit(up, []byte(endlessJob)); err != nil {
 		return err
 	}
-	questions := countsQueries(endlessSlots)
-	client, err := newLoad([]string{s.grpcAddress()}, questions)
+	questions := countingJobRequests(endlessSlots)
+	client, err := newLoadGenerator([]string{s.grpcAddress()}, questions)
 	if err != nil {
 		return err
 	}
@@ -248,7 +248,7 @@ func (s *smallDisk) run(ctx context.Context) error {
 
 	watching, quiet := context.WithCancel(ctx)
 	var watchers sync.WaitGroup
-	watchers.Go(func() { s.watchDisk(watching, rows) })
+	watchers.Go(func() { s.trackDataDirSize(watching, rows) })
 	watchers.Go(func() { s.watchTraining(watching) })
 	watchers.Go(func() { s.sendRequests(watching, client) })
 	if err = s.awaitEnd(ctx, rows); err != nil {
@@ -282,7 +282,7 @@ func (s *smallDisk) run(ctx context.Context) error {
 }
 
 // awaitEnd waits for the end of the run. Whenever a kill is due, it kills the node at the next peak of disk use.
-func (s *smallDisk) awaitEnd(ctx context.Context, rows *endlessProducer) error {
+func (s *smallDiskRun) awaitEnd(ctx context.Context, rows *endlessProducer) error {
 	for kill := 1; kill <= s.cfg.Kills; kill++ {
 		due := s.began.Add(s.cfg.Lasts * time.Duration(kill) / time.Duration(s.cfg.Kills+1))
 		full := func() bool {
@@ -305,7 +305,7 @@ func (s *smallDisk) awaitEnd(ctx context.Context, rows *endlessProducer) error {
 }
 
 // waitUntil waits until the given condition is true, or the given timeout passes.
-func (s *smallDisk) waitUntil(ctx context.Context, what string, most time.Duration, holds func() bool) error {
+func (s *smallDiskRun) waitUntil(ctx context.Context, what string, most time.Duration, holds func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
 	for !holds() {
@@ -324,7 +324,7 @@ func (s *smallDisk) waitUntil(ctx context.Context, what string, most time.Durati
 }
 
 // killAndRestart kills the node, restarts it, and waits until it trains again and serves a newer version.
-func (s *smallDisk) killAndRestart(ctx context.Context) error {
+func (s *smallDiskRun) killAndRestart(ctx context.Context) error {
 	s.mu.Lock()
 	p, k, examples, version := s.node, SmallDiskKill{Used: s.used}, s.examples, s.version
 	s.node = nil
@@ -359,8 +359,8 @@ func (s *smallDisk) killAndRestart(ctx context.Context) error {
 	return nil
 }
 
-// watchDisk periodically measures the size of the data directory.
-func (s *smallDisk) watchDisk(ctx context.Context, rows *endlessProducer) {
+// trackDataDirSize periodically measures the size of the data directory.
+func (s *smallDiskRun) trackDataDirSize(ctx context.Context, rows *endlessProducer) {
 	logged, over := time.Now(), false
 	for retry.Sleep(ctx, diskPollInterval) {
 		used := diskspace.UsedBytes(s.dataDir())
@@ -386,7 +386,7 @@ func (s *smallDisk) watchDisk(ctx context.Context, rows *endlessProducer) {
 }
 
 // watchTraining tracks the example count and records the longest pause in training.
-func (s *smallDisk) watchTraining(ctx context.Context) {
+func (s *smallDiskRun) watchTraining(ctx context.Context) {
 	for retry.Sleep(ctx, smallWait) {
 		p, addr := s.process()
 		if p == nil {
@@ -409,7 +409,7 @@ func (s *smallDisk) watchTraining(ctx context.Context) {
 }
 
 // sendRequests requests a prediction once per second. It ignores failures while the node is restarting.
-func (s *smallDisk) sendRequests(ctx context.Context, client *loadGenerator) {
+func (s *smallDiskRun) sendRequests(ctx context.Context, client *loadGenerator) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for retry.Sleep(ctx, time.Second) {
 		rows := client.queries.rows(r)
@@ -434,7 +434,7 @@ func (s *smallDisk) sendRequests(ctx context.Context, client *loadGenerator) {
 	}
 }
 
-func (s *smallDisk) recordAnswer(version int64, took time.Duration, wrong string) {
+func (s *smallDiskRun) recordAnswer(version int64, took time.Duration, wrong string) {
 	if wrong != "" {
 		s.recordProblem("%s", wrong)
 	}
@@ -451,7 +451,7 @@ func (s *smallDisk) recordAnswer(version int64, took time.Duration, wrong string
 }
 
 // finish waits until the job has trained all rows, and then ends the job and stops the node.
-func (s *smallDisk) finish(ctx context.Context) error {
+func (s *smallDiskRun) finish(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Patient)
 	defer cancel()
 	var st jobs.Status

@@ -30,7 +30,7 @@ type SnapshotsConfig struct {
 func Snapshots(ctx context.Context, cfg SnapshotsConfig) (*report.Report, error) {
 	setDefault(&cfg.Rows, 1_000_000)
 	setDefault(&cfg.Touched, 0.01)
-	cfg.Runs = orRuns(cfg.Runs)
+	cfg.Runs = runsOrDefault(cfg.Runs)
 	if cfg.Rows < 1000 || cfg.Touched < 0 || cfg.Touched > 1 {
 		return nil, tidemill.Invalid("%d rows with a changed share of %v", "give at least 1000 rows, and a share from 0 to 1", cfg.Rows, cfg.Touched)
 	}
@@ -60,7 +60,7 @@ func (cfg *SnapshotsConfig) run(ctx context.Context, r *report.Report, dim, run 
 	}
 	defer os.RemoveAll(dir)
 	const trainers = 1 // number of workers that push during a snapshot
-	t, err := newPSTable(ctx, dir, dim, trainers, false)
+	t, err := newPSFixture(ctx, dir, dim, trainers, false)
 	if err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (cfg *SnapshotsConfig) run(ctx context.Context, r *report.Report, dim, run 
 	if err != nil {
 		return err
 	}
-	c, err := measureTime(func() error { return writeFlushed(filepath.Join(dir, "dd"), bytes) })
+	c, err := measureTime(func() error { return writeAndSyncFile(filepath.Join(dir, "dd"), bytes) })
 	if err != nil {
 		return err
 	}
@@ -166,8 +166,8 @@ func (cfg *SnapshotsConfig) run(ctx context.Context, r *report.Report, dim, run 
 	return err
 }
 
-// writeFlushed writes n bytes to a file in 1 MiB pieces and syncs it, like dd with conv=fsync.
-func writeFlushed(name string, n int64) error {
+// writeAndSyncFile writes n bytes to a file in 1 MiB pieces and syncs it, like dd with conv=fsync.
+func writeAndSyncFile(name string, n int64) error {
 	piece := make([]byte, 1<<20)
 	for i := range piece {
 		piece[i] = byte(i * 7)

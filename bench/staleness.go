@@ -76,7 +76,7 @@ func Staleness(ctx context.Context, cfg StalenessConfig) ([]StalenessResult, err
 			return out, err
 		}
 		for _, staleness := range cfg.Staleness {
-			var runs []staleRun
+			var runs []stalenessRunResult
 			for run := range cfg.Runs {
 				dir := filepath.Join(cfg.Dir, fmt.Sprintf("%s-%d-%d", w.Name, staleness, run))
 				r, err := trainPrefilled(ctx, &cfg, w, staleness, dir)
@@ -97,18 +97,18 @@ func Staleness(ctx context.Context, cfg StalenessConfig) ([]StalenessResult, err
 	return out, nil
 }
 
-// staleRun is the outcome of one training run.
-type staleRun struct {
+// stalenessRunResult is the outcome of one training run.
+type stalenessRunResult struct {
 	status  jobs.Status
 	batch   int
 	seconds float64
 }
 
-func (r *staleRun) rowsPerSecond() float64 { return float64(r.status.Examples) / r.seconds }
+func (r *stalenessRunResult) rowsPerSecond() float64 { return float64(r.status.Examples) / r.seconds }
 
 // medianRun returns the result of the run with the median speed, together with the range of speed and loss over all runs.
-func medianRun(runs []staleRun) StalenessResult {
-	slices.SortFunc(runs, func(a, b staleRun) int {
+func medianRun(runs []stalenessRunResult) StalenessResult {
+	slices.SortFunc(runs, func(a, b stalenessRunResult) int {
 		if a.rowsPerSecond() < b.rowsPerSecond() {
 			return -1
 		}
@@ -129,10 +129,10 @@ func medianRun(runs []staleRun) StalenessResult {
 }
 
 // trainPrefilled runs one job over a pre-filled topic.
-func trainPrefilled(ctx context.Context, cfg *StalenessConfig, w demo.Workload, staleness int, dir string) (out staleRun, err error) {
+func trainPrefilled(ctx context.Context, cfg *StalenessConfig, w demo.Workload, staleness int, dir string) (out stalenessRunResult, err error) {
 	over := make(chan jobEnd, 1)
 	err = launch.WithNode(ctx, node.Config{
-		Trainer: notifyEnd(over),
+		Trainer: jobStateEventHandlers(over),
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}, Slots: cfg.Slots,
 	}, func(ctx context.Context, n *launch.LocalNode) error {
 		doc, err := fill(ctx, cfg, n, w, staleness)
@@ -166,7 +166,7 @@ func fill(ctx context.Context, cfg *StalenessConfig, n *launch.LocalNode, w demo
 	s.Train.Lanes = min(cfg.Partitions, mostStalenessLanes)
 	s.Train.Round = s.Train.Lanes * s.Train.Batch
 	s.Train.FirstBatch = s.Train.Round
-	data, err := exampleRows(w.File)
+	data, err := readCompressedExample(w.File)
 	if err != nil {
 		return nil, err
 	}
@@ -185,8 +185,8 @@ func fill(ctx context.Context, cfg *StalenessConfig, n *launch.LocalNode, w demo
 	return doc, nil
 }
 
-// exampleRows returns the content of a compressed file in examples.FS.
-func exampleRows(name string) ([]byte, error) {
+// readCompressedExample returns the content of a compressed file in examples.FS.
+func readCompressedExample(name string) ([]byte, error) {
 	f, err := examples.FS.Open(name)
 	if err != nil {
 		return nil, err
@@ -207,8 +207,8 @@ type jobEnd struct {
 }
 
 // submitAndWait submits the job, waits for its end, and returns its status and duration.
-func submitAndWait(ctx context.Context, n *launch.LocalNode, doc *spec.Document, over <-chan jobEnd) (staleRun, error) {
-	out := staleRun{batch: doc.Spec.Train.Batch}
+func submitAndWait(ctx context.Context, n *launch.LocalNode, doc *spec.Document, over <-chan jobEnd) (stalenessRunResult, error) {
+	out := stalenessRunResult{batch: doc.Spec.Train.Batch}
 	t, err := n.Leader(ctx)
 	if err != nil {
 		return out, err

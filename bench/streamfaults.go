@@ -24,14 +24,14 @@ import (
 
 // This file has the faults that an operator causes with the stream's data directory: it is copied, moved or restored.
 
-// copyStream starts a second node on a copy of the stream's directory. That node must exit by itself and report that it
+// startNodeOnStreamCopy starts a second node on a copy of the stream's directory. That node must exit by itself and report that it
 // is a copy.
-func (c *chaos) copyStream(ctx context.Context, original *fleetNode) error {
+func (c *chaosRun) startNodeOnStreamCopy(ctx context.Context, original *fleetNode) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readyTimeout)
 	defer cancel()
 	s := &fleetNode{name: "copy", role: node.RoleStream}
 	dir := c.fleet.dataDir(s.name)
-	if err := copyLive(dir, c.fleet.streamDir()); err != nil {
+	if err := copyDirInUse(dir, c.fleet.streamDir()); err != nil {
 		return fmt.Errorf("the directory of %s was not copied: %w", original.name, err)
 	}
 	if err := c.fleet.prepareNode(s); err != nil {
@@ -55,8 +55,8 @@ func (c *chaos) copyStream(ctx context.Context, original *fleetNode) error {
 	return os.RemoveAll(dir)
 }
 
-// copyLive copies a directory that is in use. Files that are deleted meanwhile are left out.
-func copyLive(to, from string) error {
+// copyDirInUse copies a directory that is in use. Files that are deleted meanwhile are left out.
+func copyDirInUse(to, from string) error {
 	return fs.WalkDir(os.DirFS(from), ".", func(name string, d fs.DirEntry, err error) error {
 		var data []byte
 		if err == nil && d.Type().IsRegular() {
@@ -74,8 +74,8 @@ func copyLive(to, from string) error {
 	})
 }
 
-// disruptStream moves or restores the stream. The caller must have reserved the nodes with reserveAll.
-func (c *chaos) disruptStream(ctx context.Context, f fault, prog *progressTracker) {
+// moveOrRestoreStream moves or restores the stream. The caller must have reserved the nodes with reserveNonReplicaNodes.
+func (c *chaosRun) moveOrRestoreStream(ctx context.Context, f fault, prog *progressTracker) {
 	defer func() {
 		for _, s := range c.fleet.nodes {
 			c.releaseNodes(s.name)
@@ -87,7 +87,7 @@ func (c *chaos) disruptStream(ctx context.Context, f fault, prog *progressTracke
 	defer cancel()
 	var err error
 	if f.kind == faultMove {
-		err = c.moveStream(undo, f)
+		err = c.restartStreamAtNewAddress(undo, f)
 	} else if _, err = c.backUp(undo); err == nil {
 		retry.Sleep(ctx, f.lasts) // the restore loses everything written during this pause
 		_, err = c.restoreStream(undo, f.pick%2 == 0, prog)
@@ -97,8 +97,8 @@ func (c *chaos) disruptStream(ctx context.Context, f fault, prog *progressTracke
 	}
 }
 
-// moveStream kills or stops the stream's node, and starts it at other addresses.
-func (c *chaos) moveStream(ctx context.Context, f fault) error {
+// restartStreamAtNewAddress kills or stops the stream's node, and starts it at other addresses.
+func (c *chaosRun) restartStreamAtNewAddress(ctx context.Context, f fault) error {
 	s := c.fleet.nodes[0]
 	if f.pick%2 == 0 {
 		s.kill()
@@ -112,7 +112,7 @@ func (c *chaos) moveStream(ctx context.Context, f fault) error {
 // startStream starts the stream node and makes it join the trainers. If moved is true, the node advertises new
 // addresses, but this process still reaches it at the old ones. startStream returns once a trainer answers using that
 // stream.
-func (c *chaos) startStream(ctx context.Context, moved bool) error {
+func (c *chaosRun) startStream(ctx context.Context, moved bool) error {
 	f, s := c.fleet, c.fleet.nodes[0]
 	if moved && f.net != nil {
 		rpc, err1 := f.net.MovePort(s.name, false, s.rpc)
@@ -143,7 +143,7 @@ func (c *chaos) startStream(ctx context.Context, moved bool) error {
 }
 
 // status requests a job's status, retrying until a trainer answers.
-func (c *chaos) status(ctx context.Context, job string) (st jobs.Status, err error) {
+func (c *chaosRun) status(ctx context.Context, job string) (st jobs.Status, err error) {
 	for {
 		out, err := c.fleet.runCommand(ctx, "job", job, "--server", c.fleet.serverAddress())
 		if err == nil {
@@ -155,10 +155,10 @@ func (c *chaos) status(ctx context.Context, job string) (st jobs.Status, err err
 	}
 }
 
-func (c *chaos) backupDir() string { return filepath.Join(c.cfg.Dir, "backup") }
+func (c *chaosRun) backupDir() string { return filepath.Join(c.cfg.Dir, "backup") }
 
 // backUp takes a backup into the run's backup directory.
-func (c *chaos) backUp(ctx context.Context) (t backup.TakeResult, err error) {
+func (c *chaosRun) backUp(ctx context.Context) (t backup.TakeResult, err error) {
 	out, err := c.fleet.runCommand(ctx, "backup", c.backupDir(), "--server", c.fleet.nodes[0].rpc.Inside, "--stream-url", c.fleet.streamURL())
 	if err != nil {
 		return t, err
@@ -169,11 +169,11 @@ func (c *chaos) backUp(ctx context.Context) (t backup.TakeResult, err error) {
 // restoreStream kills the stream node, replaces its directory with the last backup, restarts it, and produces all rows
 // again. The other nodes keep running. It returns the number of restored snapshots, after checking that each has the
 // digest of its original.
-func (c *chaos) restoreStream(ctx context.Context, moved bool, prog *progressTracker) (snapshots int, err error) {
+func (c *chaosRun) restoreStream(ctx context.Context, moved bool, prog *progressTracker) (snapshots int, err error) {
 	f := c.fleet
 	defer c.load.allowFailures()()
 	f.nodes[0].kill()
-	lost, published, err := readStore(ctx, f.storeDir(), c.queries.model)
+	lost, published, err := readOfflineStore(ctx, f.storeDir(), c.queries.model)
 	if err != nil {
 		return 0, fmt.Errorf("the store before the restore: %w", err)
 	}
@@ -188,7 +188,7 @@ func (c *chaos) restoreStream(ctx context.Context, moved bool, prog *progressTra
 	if _, err := process.Run(ctx, command[0], command[1:]...); err != nil {
 		return 0, err
 	}
-	restored, _, err := readStore(ctx, f.storeDir(), c.queries.model)
+	restored, _, err := readOfflineStore(ctx, f.storeDir(), c.queries.model)
 	if err != nil {
 		return 0, fmt.Errorf("the restored store: %w", err)
 	}
@@ -203,30 +203,30 @@ func (c *chaos) restoreStream(ctx context.Context, moved bool, prog *progressTra
 		return 0, err
 	}
 	// The old producer has kept running until now. It must not have left a gap that the new producer cannot fill.
-	if err := c.produceAgain(); err != nil {
+	if err := c.restartProducerFromStart(); err != nil {
 		return 0, err
 	}
-	return len(restored), c.replicasAgree(ctx)
+	return len(restored), c.awaitReplicasConsistent(ctx)
 }
 
-// produceAgain replaces the producer by one that reads its file from the beginning.
-func (c *chaos) produceAgain() error {
+// restartProducerFromStart replaces the producer by one that reads its file from the beginning.
+func (c *chaosRun) restartProducerFromStart() error {
 	c.mu.Lock()
 	p := c.producer
 	c.busy[roleProducer] = true
 	c.mu.Unlock()
 	defer c.releaseNodes(roleProducer)
 	p.Kill()
-	return c.produce()
+	return c.startProducer()
 }
 
 // agreeFor is how long the replicas must answer without errors to count as settled. It exceeds the time that a replica
 // needs to notice a restored store.
 const agreeFor = 5 * time.Second
 
-// replicasAgree waits until every replica has answered without errors for agreeFor, and none serves a version newer
+// awaitReplicasConsistent waits until every replica has answered without errors for agreeFor, and none serves a version newer
 // than the store's champion.
-func (c *chaos) replicasAgree(ctx context.Context) error {
+func (c *chaosRun) awaitReplicasConsistent(ctx context.Context) error {
 	rows := c.load.queries.rows(rand.New(rand.NewPCG(0, 0)))
 	defer rows.Release()
 	for since := time.Now(); ; {
@@ -250,9 +250,9 @@ func (c *chaos) replicasAgree(ctx context.Context) error {
 	}
 }
 
-// readStore reads a store that no process is using. It returns the digests of the counting job's snapshots by number,
+// readOfflineStore reads a store that no process is using. It returns the digests of the counting job's snapshots by number,
 // and the champion records of the served model. It also verifies the files of the newest snapshot.
-func readStore(ctx context.Context, dir, served string) (map[int64]string, []tidemill.Champion, error) {
+func readOfflineStore(ctx context.Context, dir, served string) (map[int64]string, []tidemill.Champion, error) {
 	b, err := fileblob.Open(dir, fileblob.Options{})
 	if err != nil {
 		return nil, nil, err
@@ -278,7 +278,7 @@ func readStore(ctx context.Context, dir, served string) (map[int64]string, []tid
 		}
 	}
 	if newest != nil {
-		if err := snapshot.Verify(ctx, b, newest); err != nil {
+		if err := snapshot.VerifyDigest(ctx, b, newest); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -27,7 +27,7 @@ func TestSlowKinds(t *testing.T) {
 		{cfg: ChaosConfig{Kinds: []string{faultRestore}, Stream: "nats://a"}, network: true, refused: true},
 		{cfg: ChaosConfig{Kinds: []string{faultBlock}}, refused: true},
 	} {
-		got, err := slowKindsOf(&c.cfg, c.network)
+		got, err := enabledSlowFaultKinds(&c.cfg, c.network)
 		if !slices.Equal(got, c.want) || errors.Is(err, tidemill.ErrInvalid) != c.refused {
 			t.Errorf("%+v, network %v: %v, %v", c.cfg, c.network, got, err)
 		}

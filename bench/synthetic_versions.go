@@ -17,11 +17,11 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// writeSynthetic writes a version of an untrained model over clicks, of about the given size in bytes. That suffices
+// writeSyntheticVersion writes a version of an untrained model over clicks, of about the given size in bytes. That suffices
 // for serving benchmarks, where only a model's size and kind matter. The weights are derived from the version number,
 // so different versions give different answers.
-func writeSynthetic(ctx context.Context, b *blob.Bucket, clicks *workload.Clicks, name string, job ClicksJobConfig, number, bytes int64) error {
-	f, err := syntheticFiles(clicks, name, job, number, bytes)
+func writeSyntheticVersion(ctx context.Context, b *blob.Bucket, clicks *workload.Clicks, name string, job ClicksJobConfig, number, bytes int64) error {
+	f, err := syntheticVersionFiles(clicks, name, job, number, bytes)
 	if err != nil {
 		return fmt.Errorf("cannot build a synthetic version: %w", err)
 	}
@@ -31,8 +31,8 @@ func writeSynthetic(ctx context.Context, b *blob.Bucket, clicks *workload.Clicks
 // knownRows is the number of initial clicks whose ids are all present in a synthetic version.
 const knownRows = 2000
 
-// syntheticFiles returns the files that writeSynthetic writes.
-func syntheticFiles(clicks *workload.Clicks, name string, job ClicksJobConfig, number, bytes int64) (*snapshot.VersionFiles, error) {
+// syntheticVersionFiles returns the files that writeSyntheticVersion writes.
+func syntheticVersionFiles(clicks *workload.Clicks, name string, job ClicksJobConfig, number, bytes int64) (*snapshot.VersionFiles, error) {
 	yaml, err := ClicksJob(job)
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func syntheticFiles(clicks *workload.Clicks, name string, job ClicksJobConfig, n
 		f.Tables = append(f.Tables, table)
 	}
 	for _, t := range m.Layout.Tensors {
-		v := snapshot.FrozenTensor{TensorSpec: t.TensorSpec, Values: make([]float32, t.Len())}
+		v := snapshot.VersionTensor{TensorSpec: t.TensorSpec, Values: make([]float32, t.Len())}
 		for i := range v.Values {
 			v.Values[i] = (r.Float32() - 0.5) / 16
 		}

@@ -46,7 +46,7 @@ type TrainConfig struct {
 	// the file to an empty topic, like `tidemill produce --no-check`, and the measured time includes that. If it is a
 	// Parquet file, the function in the field Parquet opens it.
 	File    string
-	Parquet file.Opener
+	Parquet file.RandomAccessOpener
 	// Models are the files that the job's score columns read, by their names in the job.
 	Models map[string][]byte
 	// Snapshot is the time between snapshots; 0 uses the job's setting.
@@ -150,7 +150,7 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 	if cfg.Snapshot > 0 {
 		s.Train.Snapshot = tidemill.Interval{Time: cfg.Snapshot, Keep: max(1, s.Train.Snapshot.Keep)}
 	}
-	tail := newTail(cfg.Rows)
+	tail := newPredictionTail(cfg.Rows)
 	runtime.GC()
 	debug.FreeOSMemory()
 	res := &TrainResult{
@@ -160,7 +160,7 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 	over := make(chan jobEnd, 1)
 	var failures atomic.Int64
 	err = launch.WithNode(ctx, node.Config{
-		Trainer: notifyEnd(over),
+		Trainer: jobStateEventHandlers(over),
 		Worker:  worker.Events{Device: func(string, error) { failures.Add(1) }},
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}, Slots: cfg.Slots, RecordPS: tail.recordPushes,
 	}, func(ctx context.Context, n *launch.LocalNode) error {
@@ -201,8 +201,8 @@ func emptyStore(dir string) error {
 	return err
 }
 
-// notifyEnd returns event handlers that send a job's state changes to over. A change is dropped if the channel is full.
-func notifyEnd(over chan<- jobEnd) trainer.Events {
+// jobStateEventHandlers returns event handlers that send a job's state changes to over. A change is dropped if the channel is full.
+func jobStateEventHandlers(over chan<- jobEnd) trainer.Events {
 	return trainer.Events{State: func(_, state, reason string) {
 		select {
 		case over <- jobEnd{state, reason, time.Now()}:
@@ -221,10 +221,10 @@ func measureTraining(ctx context.Context, cfg *TrainConfig, n *launch.LocalNode,
 	if cfg.MemoryLimit > 0 {
 		defer debug.SetMemoryLimit(debug.SetMemoryLimit(cfg.MemoryLimit))
 	}
-	process.ResetPeak(os.Getpid())
+	process.ResetPeakMemory(os.Getpid())
 	before := readUsage()
-	var run staleRun
-	loaded, err := loadFile(ctx, cfg, n)
+	var run stalenessRunResult
+	loaded, err := appendFileToTopic(ctx, cfg, n)
 	if err == nil {
 		run, err = submitAndWait(ctx, n, doc, over)
 		run.seconds, res.LoadSeconds = run.seconds+loaded, loaded
@@ -258,8 +258,8 @@ func measureTraining(ctx context.Context, cfg *TrainConfig, n *launch.LocalNode,
 	return nil
 }
 
-// loadFile appends cfg.File, if there is one, to the topic. It returns the seconds that this took.
-func loadFile(ctx context.Context, cfg *TrainConfig, n *launch.LocalNode) (seconds float64, err error) {
+// appendFileToTopic appends cfg.File, if there is one, to the topic. It returns the seconds that this took.
+func appendFileToTopic(ctx context.Context, cfg *TrainConfig, n *launch.LocalNode) (seconds float64, err error) {
 	if cfg.File == "" {
 		return 0, nil
 	}

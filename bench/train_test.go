@@ -70,7 +70,7 @@ func TestTrainOnManyPartitions(t *testing.T) {
 // The tail holds exactly the last tenth of the predictions, wherever a push ends.
 func TestTail(t *testing.T) {
 	const rows, push = 1000, 7
-	tl := newTail(rows)
+	tl := newPredictionTail(rows)
 	for first := 0; first < rows; first += push {
 		var outs []outcome.Outcome
 		for row := first; row < min(rows, first+push); row++ {

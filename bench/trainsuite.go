@@ -22,7 +22,7 @@ type TrainsConfig struct {
 // sizes.
 func Trains(ctx context.Context, cfg TrainsConfig) (*report.Report, error) {
 	setDefault(&cfg.Rows, 1_000_000)
-	cfg.Runs = orRuns(cfg.Runs)
+	cfg.Runs = runsOrDefault(cfg.Runs)
 	r := report.New("train", fmt.Sprintf("One pass over %d rows of clicks in one process: durable stream, transforms, parameter server, every row counted once, snapshots.", cfg.Rows))
 	jobs := []ClicksJobConfig{
 		{Model: tidemill.Logistic, Optimizer: tidemill.FTRL, Batch: 1024}, {Model: tidemill.Logistic, Optimizer: tidemill.Adagrad, Batch: 1024},

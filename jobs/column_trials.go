@@ -28,13 +28,13 @@ const (
 	earlierRows, earlierNoteRows = 15_000, 4000
 )
 
-// rowsForTrial returns the maximum number of rows that a trial of s may train on.
-func rowsForTrial(s *tidemill.Spec) int64 {
+// maxTrialRows returns the maximum number of rows that a trial of s may train on.
+func maxTrialRows(s *tidemill.Spec) int64 {
 	return min(trialRows, trialWork/int64(max(1, len(s.Features))*max(1, len(s.Label.Classes))))
 }
 
-// tryColumns runs the trials, and adds their columns to s.
-func (j *newJob) tryColumns(ctx context.Context, s *tidemill.Spec) error {
+// runColumnTrials runs the trials, and adds their columns to s.
+func (j *newJob) runColumnTrials(ctx context.Context, s *tidemill.Spec) error {
 	// newJob.compileSpec reports invalid dedup settings later
 	if s.Architecture.Kind != tidemill.Auto || s.Dedup.Column != "" && (s.Time.Column == "" || len(windowed.Problems(s, j.info.Schema)) > 0) {
 		return nil
@@ -42,31 +42,31 @@ func (j *newJob) tryColumns(ctx context.Context, s *tidemill.Spec) error {
 	from := s.Stream.FromEventTime // trials use the topic's first rows, regardless of where the job starts
 	s.Stream.FromEventTime = ""
 	defer func() { s.Stream.FromEventTime = from }()
-	if err := j.findSeries(ctx, s); err != nil || s.Series.On() { // the simple forecasts take the place of the trials' columns
+	if err := j.inferTimeSeries(ctx, s); err != nil || s.Series.On() { // the simple forecasts take the place of the trials' columns
 		return err
 	}
-	if err := j.svc.addCounts(ctx, s, j.topic, j.info); err != nil || !edition.ColumnTrials.In(j.rules()) {
+	if err := j.svc.addWindowedCounts(ctx, s, j.topic, j.info); err != nil || !edition.ColumnTrials.In(j.effectiveEdition()) {
 		return err
 	}
-	if j.info.Partitions > 1 && !merged.InTimeOrder(s) { // these trials need a single order over all rows
+	if j.info.Partitions > 1 && !merged.UsesTimeOrder(s) { // these trials need a single order over all rows
 		return nil
 	}
-	if err := j.addTrend(ctx, s); err != nil {
+	if err := j.tryTimeTrendFeature(ctx, s); err != nil {
 		return err
 	}
-	return j.addEarlier(ctx, s)
+	return j.tryWindowsOverLabel(ctx, s)
 }
 
-func hasTime(s *tidemill.Spec) bool {
+func hasTimeColumn(s *tidemill.Spec) bool {
 	return slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.As == tidemill.AsTime })
 }
 
-// addTrend adds the event time as a numeric feature, if that lowers the loss on the newest rows of a sample.
-func (j *newJob) addTrend(ctx context.Context, s *tidemill.Spec) error {
-	if !hasTime(s) {
+// tryTimeTrendFeature adds the event time as a numeric feature, if that lowers the loss on the newest rows of a sample.
+func (j *newJob) tryTimeTrendFeature(ctx context.Context, s *tidemill.Spec) error {
+	if !hasTimeColumn(s) {
 		return nil
 	}
-	sample, err := j.spreadRows(ctx, s)
+	sample, err := j.trialRowsAcrossTopic(ctx, s)
 	defer rows.ReleaseAll(sample)
 	if err != nil {
 		return err
@@ -75,19 +75,19 @@ func (j *newJob) addTrend(ctx context.Context, s *tidemill.Spec) error {
 	if trend == nil {
 		return err
 	}
-	with := trend.With(s)
+	with := trend.AddToSpec(s)
 	s.Columns, s.Features = with.Columns, with.Features
 	for i := range s.Choice.Columns {
 		if u := &s.Choice.Columns[i]; u.Name == trend.Time {
-			u.Why = autospec.WithTrend(u.Why, trend.Gain)
+			u.Why = autospec.AddTrendToExplanation(u.Why, trend.Gain)
 		}
 	}
 	return nil
 }
 
-// readsLabel reports whether s has a windowed aggregate over the label.
-func readsLabel(s *tidemill.Spec) bool {
-	return slices.ContainsFunc(windowed.Columns(s), func(m tidemill.MemorySpec) bool { return windowed.OverLabel(s, &m) })
+// hasWindowOverLabel reports whether s has a windowed aggregate over the label.
+func hasWindowOverLabel(s *tidemill.Spec) bool {
+	return slices.ContainsFunc(windowed.Columns(s), func(m tidemill.MemorySpec) bool { return windowed.DependsOnLabel(s, &m) })
 }
 
 // knowsDelay reports whether the job has an explicit label delay (even 0) or an implied one.
@@ -95,23 +95,23 @@ func (j *newJob) knowsDelay() bool {
 	return j.doc.SetsKey("label.delay") || !j.doc.Spec.Label.Delay.IsZero()
 }
 
-// addEarlier adds windowed aggregates over the label if they lower the loss and the job's label delay is known. Without
+// tryWindowsOverLabel adds windowed aggregates over the label if they lower the loss and the job's label delay is known. Without
 // a known delay it adds only a note, because a model that relies on labels that have not arrived yet is worse than one
 // without them.
-func (j *newJob) addEarlier(ctx context.Context, s *tidemill.Spec) error {
-	if readsLabel(s) || s.Label.Delay.Forever || s.Train.Lanes > 1 {
+func (j *newJob) tryWindowsOverLabel(ctx context.Context, s *tidemill.Spec) error {
+	if hasWindowOverLabel(s) || s.Label.Delay.Forever || s.Train.Lanes > 1 {
 		return nil
 	}
 	stated, most := j.knowsDelay(), int64(earlierRows)
 	if !stated {
 		most = earlierNoteRows
 	}
-	log, err := firstRows(ctx, s, j.topic, j.info, min(most, rowsForTrial(s)))
+	log, err := firstRows(ctx, s, j.topic, j.info, min(most, maxTrialRows(s)))
 	defer rows.ReleaseAll(log)
 	if err != nil {
 		return err
 	}
-	earlier, err := autospec.TryEarlier(ctx, s, j.info.Schema, log)
+	earlier, err := autospec.TryLabelAggregates(ctx, s, j.info.Schema, log)
 	if err != nil || len(earlier.Columns) == 0 || !stated && earlier.Correlation > 0 { // the note below needs a measured gain
 		return err
 	}
@@ -121,7 +121,7 @@ func (j *newJob) addEarlier(ctx context.Context, s *tidemill.Spec) error {
 			"state in label.delay how late labels arrive: 0 if each is in the topic before the next request, or a delay such as 1h or 50 rows", u.Name(), 100*u.Gain(earlier.Gain)))
 		return nil
 	}
-	with := earlier.With(s)
+	with := earlier.AddToSpec(s)
 	s.Time.Column, s.Columns, s.Features = with.Time.Column, with.Columns, with.Features
 	var names []string
 	for _, m := range earlier.Columns {

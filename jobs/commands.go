@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/quality"
 )
 
-// The verbs of Command. A node accepts a verb only if it has an entry in internal/node/call_table.go. Do not add verbs: a
+// The verbs of Command. A node accepts a verb only if it has an entry in internal/node/authorization_table.go. Do not add verbs: a
 // new operation gets a typed RPC.
 const (
 	VerbSubmit    = "submit"    // submits a job; arguments: yaml, file, until_end, from, yes, graph, rival_of
@@ -53,14 +53,14 @@ func Reads(verb string) bool {
 // Command executes a verb on a job (or on args["model"]) on behalf of the user args["by"], and returns the result as
 // JSON.
 func (svc *Service) Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {
-	v, err := svc.command(ctx, job, verb, args)
+	v, err := svc.dispatchCommand(ctx, job, verb, args)
 	if err != nil {
 		return nil, err
 	}
 	return json.Marshal(v)
 }
 
-func (svc *Service) command(ctx context.Context, job, verb string, args map[string]string) (any, error) {
+func (svc *Service) dispatchCommand(ctx context.Context, job, verb string, args map[string]string) (any, error) {
 	switch verb {
 	case VerbSubmit:
 		return svc.Accept(ctx, &Submission{

@@ -54,7 +54,7 @@ func (svc *Service) ReplayDead(ctx context.Context, job, reason, limit string) (
 func (svc *Service) replayLetters(ctx context.Context, job string, most int, matches func(*deadletter.Letter) bool) (out ReplayStatus, err error) {
 	out.Partition = -1
 	defer svc.replays.lock(job)()
-	a, err := svc.record(ctx, job)
+	a, err := svc.readJobRecord(ctx, job)
 	if err != nil {
 		return out, err
 	}
@@ -62,10 +62,10 @@ func (svc *Service) replayLetters(ctx context.Context, job string, most int, mat
 		return out, tidemill.Invalid("job %q is %s", "start it from its last snapshot with `tidemill submit --from`, then replay", job, a.State)
 	}
 	r := &deadLetterReplay{svc: svc, a: &a, matches: matches, limit: most, out: &out}
-	if r.lines, err = svc.ancestors(ctx, &a); err != nil {
+	if r.lines, err = svc.ancestorLineages(ctx, &a); err != nil {
 		return out, err
 	}
-	end, err := r.copy(ctx)
+	end, err := r.copyMatchingLetters(ctx)
 	if err != nil {
 		return out, err
 	}
@@ -73,7 +73,7 @@ func (svc *Service) replayLetters(ctx context.Context, job string, most int, mat
 		f(job, out.Replayed)
 	}
 	if end > 0 {
-		if out.Partition, err = r.awaitPartition(ctx, end); err != nil {
+		if out.Partition, err = r.waitUntilJobReadsTopic(ctx, end); err != nil {
 			return out, err
 		}
 	}
@@ -81,9 +81,9 @@ func (svc *Service) replayLetters(ctx context.Context, job string, most int, mat
 	return out, err
 }
 
-// ancestors returns the earlier training runs (lineages) from which the job descends through warm starts, each with the
+// ancestorLineages returns the earlier training runs (lineages) from which the job descends through warm starts, each with the
 // offsets at which its successor branched off.
-func (svc *Service) ancestors(ctx context.Context, a *tidemill.Assignment) ([]snapshot.Line, error) {
+func (svc *Service) ancestorLineages(ctx context.Context, a *tidemill.Assignment) ([]snapshot.Line, error) {
 	if a.Snapshot == 0 { // a job without a snapshot was not warm-started
 		return nil, nil
 	}
@@ -104,8 +104,8 @@ type deadLetterReplay struct {
 	out     *ReplayStatus
 }
 
-// copy copies the matching letters. It returns the end offset of the replay topic, or 0 if there is nothing to replay.
-func (r *deadLetterReplay) copy(ctx context.Context) (end int64, err error) {
+// copyMatchingLetters copies the matching letters. It returns the end offset of the replay topic, or 0 if there is nothing to replay.
+func (r *deadLetterReplay) copyMatchingLetters(ctx context.Context) (end int64, err error) {
 	stream := r.svc.cfg.Source
 	dead, err := source.OpenPicker(ctx, stream, &r.a.Spec.Stream, tidemill.Origin{Topic: deadletter.TopicName(r.a.Job)})
 	if errors.Is(err, tidemill.ErrNotFound) {
@@ -155,12 +155,12 @@ func (r *deadLetterReplay) copy(ctx context.Context) (end int64, err error) {
 // copyLetter copies one dead letter if it belongs to this job and matches the filter. It updates *end, the end offset
 // of the replay topic.
 func (r *deadLetterReplay) copyLetter(ctx context.Context, to *deadletter.Writer, row arrow.RecordBatch, end *int64) error {
-	all, err := deadletter.Read(row)
+	all, err := deadletter.LettersFromRows(row)
 	if err != nil || len(all) != 1 {
 		return err
 	}
 	l := all[0]
-	if !r.skippedByLineage(l) || !r.matches(&l) {
+	if !r.isRowUntrained(l) || !r.matches(&l) {
 		return nil
 	}
 	r.out.Letters++
@@ -182,7 +182,7 @@ func (r *deadLetterReplay) copyLetter(ctx context.Context, to *deadletter.Writer
 		defer row.Release()
 		l.Raw = nil
 	}
-	at, err := to.Put(ctx, l, row, source.FormatKey(fmt.Sprintf("%s/%d/%d", l.Lineage, l.Part, l.At), 1))
+	at, err := to.Put(ctx, l, row, source.FormatAppendKey(fmt.Sprintf("%s/%d/%d", l.Lineage, l.Part, l.At), 1))
 	if err != nil {
 		return err
 	}
@@ -195,10 +195,10 @@ func (r *deadLetterReplay) copyLetter(ctx context.Context, to *deadletter.Writer
 	return nil
 }
 
-// skippedByLineage reports whether the dead letter's row is missing from the job's training. That is the case if the
+// isRowUntrained reports whether the dead letter's row is missing from the job's training. That is the case if the
 // current training run (lineage) wrote the letter, or if a run from which it was warm-started wrote the letter for a
 // row before the branch point.
-func (r *deadLetterReplay) skippedByLineage(l deadletter.Letter) bool {
+func (r *deadLetterReplay) isRowUntrained(l deadletter.Letter) bool {
 	if l.Lineage == r.a.Lineage {
 		return true
 	}
@@ -213,18 +213,18 @@ func (r *deadLetterReplay) skippedByLineage(l deadletter.Letter) bool {
 // topic returns the name of the job's replay topic. If the job already reads one, even from an earlier lineage, that
 // topic is reused so that its rows are not replayed twice.
 func (r *deadLetterReplay) topic() string {
-	own := deadletter.ReplayTopic(r.a.Job, "")
+	own := deadletter.ReplayTopicName(r.a.Job, "")
 	for _, o := range r.a.Origins {
 		if strings.HasPrefix(o.Topic, own) {
 			return o.Topic
 		}
 	}
-	return deadletter.ReplayTopic(r.a.Job, r.a.Lineage)
+	return deadletter.ReplayTopicName(r.a.Job, r.a.Lineage)
 }
 
-// awaitPartition waits until the job is set to read the replay topic up to end. It returns the job's partition number
+// waitUntilJobReadsTopic waits until the job is set to read the replay topic up to end. It returns the job's partition number
 // for that topic.
-func (r *deadLetterReplay) awaitPartition(ctx context.Context, end int64) (partition int, err error) {
+func (r *deadLetterReplay) waitUntilJobReadsTopic(ctx context.Context, end int64) (partition int, err error) {
 	t, err := r.svc.cfg.Source.Open(ctx, r.out.Topic)
 	if err != nil {
 		return -1, err
@@ -241,7 +241,7 @@ func (r *deadLetterReplay) awaitPartition(ctx context.Context, end int64) (parti
 	asked := time.Time{}
 	partition = -1
 	err = r.svc.waitUntil(ctx, func() (bool, error) {
-		now, err := r.svc.record(ctx, r.a.Job)
+		now, err := r.svc.readJobRecord(ctx, r.a.Job)
 		if err != nil {
 			return false, err
 		}

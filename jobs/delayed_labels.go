@@ -23,9 +23,9 @@ import (
 // This file submits a model whose labels arrive later, in another topic. Its SQL statement expands to a pipe that joins
 // rows and labels, and a job that trains on the pipe's topic. Either both start or neither does.
 
-// submitLate validates the job, starts its pipe, and then starts the job. With until_end, the job starts once the pipe
+// submitWithLabelJoin validates the job, starts its pipe, and then starts the job. With until_end, the job starts once the pipe
 // has written all rows. If the job then cannot start, or ctx ends first, the pipe is undone.
-func (svc *Service) submitLate(ctx context.Context, s *Submission, doc *spec.Document, rows *sql.Rows, located func(error) error) (SubmitStatus, error) {
+func (svc *Service) submitWithLabelJoin(ctx context.Context, s *Submission, doc *spec.Document, rows *sql.Rows, located func(error) error) (SubmitStatus, error) {
 	defer svc.lateSubmits.lock(rows.Name)()
 	was, err := svc.pipeStatus(ctx, rows.Name)
 	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
@@ -59,14 +59,14 @@ func (svc *Service) submitLate(ctx context.Context, s *Submission, doc *spec.Doc
 	var st SubmitStatus
 	if untilEnd {
 		var leftOut []string
-		leftOut, err = svc.awaitPipe(ctx, rows.Name)
+		leftOut, err = svc.waitForPipeToFinish(ctx, rows.Name)
 		started.Notes = append(started.Notes, leftOut...)
 	}
 	if err == nil {
 		st, err = svc.submit(ctx, doc, s.From, "")
 	}
 	if err != nil {
-		if uerr := svc.undoPipe(ctx, rows.Name, &was, hadTopic); uerr != nil {
+		if uerr := svc.endPipeOfUnstartedJob(ctx, rows.Name, &was, hadTopic); uerr != nil {
 			svc.log.Warn("the pipe of a refused job was not removed", "pipe", rows.Name, "err", uerr)
 			err = fmt.Errorf("%w\npipe %s may still run: %v", err, rows.Name, uerr)
 		}
@@ -80,7 +80,7 @@ func (svc *Service) submitLate(ctx context.Context, s *Submission, doc *spec.Doc
 // validateBeforePipe validates the job before its pipe starts, and reports whether the pipe's topic exists. If it does
 // not, validation uses an empty in-memory topic instead.
 func (svc *Service) validateBeforePipe(ctx context.Context, s *Submission, rows *sql.Rows) (hadTopic bool, err error) {
-	doc, _, _, err := s.document() // parse a fresh copy, because validation modifies the document
+	doc, _, _, err := s.parseWithOverrides() // parse a fresh copy, because validation modifies the document
 	if err != nil {
 		return false, err
 	}
@@ -107,7 +107,7 @@ func (svc *Service) placeholderTopic(ctx context.Context, scratch source.Stream,
 	if err != nil {
 		return nil, err
 	}
-	if input.Stream.Kafka, _, err = source.CompletePipe(ctx, svc.cfg.Source, input, nil, true); err != nil {
+	if input.Stream.Kafka, _, err = source.CompletePipeKafkaSpec(ctx, svc.cfg.Source, input, nil, true); err != nil {
 		return nil, openTopicError(doc, err)
 	}
 	events, err := source.OpenSpec(ctx, svc.cfg.Source, &input.Stream)
@@ -124,9 +124,9 @@ func (svc *Service) placeholderTopic(ctx context.Context, scratch source.Stream,
 	return scratch.Create(ctx, rows.Name, info.Partitions, arrow.NewSchema(fields, nil))
 }
 
-// awaitPipe waits until a pipe with until_end has written all its rows. It returns notes on the rows that the pipe left
+// waitForPipeToFinish waits until a pipe with until_end has written all its rows. It returns notes on the rows that the pipe left
 // out.
-func (svc *Service) awaitPipe(ctx context.Context, name string) (notes []string, err error) {
+func (svc *Service) waitForPipeToFinish(ctx context.Context, name string) (notes []string, err error) {
 	var now wire.PipeStatus
 	err = svc.waitUntil(ctx, func() (done bool, err error) {
 		now, err = svc.pipeStatus(ctx, name)
@@ -135,7 +135,7 @@ func (svc *Service) awaitPipe(ctx context.Context, name string) (notes []string,
 		}
 		return now.State == tidemill.JobFinished, err
 	})
-	for _, text := range wire.DescribeLeftOut(now.LeftOut) {
+	for _, text := range wire.DescribeOmittedRows(now.LeftOut) {
 		notes = append(notes, fmt.Sprintf("pipe %s left out %s", name, text))
 	}
 	if err == nil && now.Written == 0 && len(notes) > 0 {
@@ -144,14 +144,14 @@ func (svc *Service) awaitPipe(ctx context.Context, name string) (notes []string,
 	return notes, err
 }
 
-// undoPipe ends the pipe of a job that did not start. It deletes the pipe and its topic unless they existed before; was is the earlier
+// endPipeOfUnstartedJob ends the pipe of a job that did not start. It deletes the pipe and its topic unless they existed before; was is the earlier
 // pipe of this name, or the zero value. If a job reads the topic by now, the pipe stays.
-func (svc *Service) undoPipe(ctx context.Context, name string, was *wire.PipeStatus, hadTopic bool) error {
+func (svc *Service) endPipeOfUnstartedJob(ctx context.Context, name string, was *wire.PipeStatus, hadTopic bool) error {
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
 	ctx, stop := completionContext(ctx)
 	defer stop()
-	all, err := jobrecord.All(ctx, svc.cfg.Records)
+	all, err := jobrecord.ReadAll(ctx, svc.cfg.Records)
 	if err != nil {
 		return err
 	}
@@ -177,13 +177,13 @@ func (svc *Service) undoPipe(ctx context.Context, name string, was *wire.PipeSta
 	return svc.cfg.Source.Delete(ctx, name)
 }
 
-// submitLateRival starts a rival that trains on the topic of its model's pipe. Both then see the same rows, and no second pipe is needed.
-func (svc *Service) submitLateRival(ctx context.Context, s *Submission, doc *spec.Document, rows *sql.Rows) (SubmitStatus, error) {
-	topic := hostRows(doc, rows, s.RivalOf)
+// submitRivalOnJoinedTopic starts a rival that trains on the topic of its model's pipe. Both then see the same rows, and no second pipe is needed.
+func (svc *Service) submitRivalOnJoinedTopic(ctx context.Context, s *Submission, doc *spec.Document, rows *sql.Rows) (SubmitStatus, error) {
+	topic := joinedTopicOfModel(doc, rows, s.RivalOf)
 	host, err := svc.pipeStatus(ctx, topic)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		j := &newJob{svc: svc, doc: doc, rivalOf: s.RivalOf}
-		if err := j.findHost(ctx); err != nil {
+		if err := j.findModelToCompeteWith(ctx); err != nil {
 			return SubmitStatus{}, err
 		}
 		return SubmitStatus{}, tidemill.Invalid("the labels of this statement come later, and model %q has no pipe %s that joins them",
@@ -206,9 +206,9 @@ func (svc *Service) submitLateRival(ctx context.Context, s *Submission, doc *spe
 	return st, err
 }
 
-// hostRows returns the name of the topic of joined rows and labels for the model named by the argument host. It
+// joinedTopicOfModel returns the name of the topic of joined rows and labels for the model named by the argument host. It
 // replaces the model's name in the topic name that the SQL statement implies.
-func hostRows(doc *spec.Document, rows *sql.Rows, host string) string {
+func joinedTopicOfModel(doc *spec.Document, rows *sql.Rows, host string) string {
 	return host + strings.TrimPrefix(rows.Name, doc.Spec.Model)
 }
 

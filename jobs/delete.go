@@ -61,7 +61,7 @@ func (svc *Service) Delete(ctx context.Context, kind, name string, dry bool, by 
 
 // checkEnded returns an error if the job has not ended, or if its cleanup is still in progress.
 func (svc *Service) checkEnded(ctx context.Context, job string) error {
-	a, err := svc.record(ctx, job)
+	a, err := svc.readJobRecord(ctx, job)
 	switch {
 	case err != nil:
 		return err
@@ -101,10 +101,10 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 	if err != nil {
 		return d, err
 	}
-	if d.Topics, err = svc.ownTopics(ctx, job); err != nil {
+	if d.Topics, err = svc.deadLetterAndReplayTopics(ctx, job); err != nil {
 		return d, err
 	}
-	if d.Note, err = svc.stopOwnPipe(ctx, job, dry); err != nil || dry {
+	if d.Note, err = svc.cancelJobLabelJoin(ctx, job, dry); err != nil || dry {
 		return d, err
 	}
 	chain, err := snapshot.ManifestChain(b, job)
@@ -136,8 +136,8 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 		if name == head {
 			continue
 		}
-		if err := b.Delete(ctx, name); err != nil && !errors.Is(snapshot.StoreError("delete", name, err), tidemill.ErrNotFound) {
-			return d, snapshot.StoreError("delete", name, err)
+		if err := b.Delete(ctx, name); err != nil && !errors.Is(snapshot.WrapStoreError("delete", name, err), tidemill.ErrNotFound) {
+			return d, snapshot.WrapStoreError("delete", name, err)
 		}
 	}
 	for _, topic := range d.Topics {
@@ -151,9 +151,9 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 	return d, err
 }
 
-// ownTopics returns the dead-letter and replay topics of a job. It returns an error if another active job reads one of
+// deadLetterAndReplayTopics returns the dead-letter and replay topics of a job. It returns an error if another active job reads one of
 // them.
-func (svc *Service) ownTopics(ctx context.Context, job string) ([]string, error) {
+func (svc *Service) deadLetterAndReplayTopics(ctx context.Context, job string) ([]string, error) {
 	all, err := svc.cfg.Source.Topics(ctx)
 	if err != nil {
 		return nil, err
@@ -172,7 +172,7 @@ func (svc *Service) ownTopics(ctx context.Context, job string) ([]string, error)
 		return nil, err
 	}
 	for _, other := range jobs {
-		a, err := svc.record(ctx, other)
+		a, err := svc.readJobRecord(ctx, other)
 		if err != nil || other == job || tidemill.JobOver(a.State) {
 			continue
 		}
@@ -226,5 +226,5 @@ func walkBlobs(ctx context.Context, b *blob.Bucket, prefix string, f func(name s
 			f(o.Key, o.Size)
 		}
 	}
-	return snapshot.StoreError("list", prefix, listErr())
+	return snapshot.WrapStoreError("list", prefix, listErr())
 }

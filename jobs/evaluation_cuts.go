@@ -54,11 +54,11 @@ const (
 	minCloseRows  = 50
 )
 
-// cutsForDelay adds snapshot positions between the given ones, which are a tenth of the rows apart, unless the label
+// addCutsForLabelDelay adds snapshot positions between the given ones, which are a tenth of the rows apart, unless the label
 // delay is much longer than such a tenth. To measure the loss at the label delay, the gate needs a version that is
 // about one delay older than each row. Only the later rows get more positions, because the reported loss covers the
 // last third of the rows.
-func (j *newJob) cutsForDelay(ctx context.Context, tenths []int64) ([]int64, error) {
+func (j *newJob) addCutsForLabelDelay(ctx context.Context, tenths []int64) ([]int64, error) {
 	s := j.doc.Spec
 	if len(tenths) <= closeTenths || s.Label.Delay.IsZero() || s.Label.Delay.Forever {
 		return tenths, nil
@@ -66,7 +66,7 @@ func (j *newJob) cutsForDelay(ctx context.Context, tenths []int64) ([]int64, err
 	from, end := tenths[len(tenths)-1-closeTenths], tenths[len(tenths)-1]
 	tenth, gap := (end-from)/closeTenths, s.Label.Delay.Rows
 	if gap == 0 {
-		span, err := j.closeSpan(ctx)
+		span, err := j.timeSpanOfLastTenths(ctx)
 		delay := float64(s.Label.Delay.Time.Milliseconds())
 		if span <= delay || err != nil {
 			return tenths, err
@@ -87,9 +87,9 @@ func (j *newJob) cutsForDelay(ctx context.Context, tenths []int64) ([]int64, err
 	return out, nil
 }
 
-// closeSpan estimates the event time, in milliseconds, that the last closeTenths tenths of the existing rows span. It
+// timeSpanOfLastTenths estimates the event time, in milliseconds, that the last closeTenths tenths of the existing rows span. It
 // samples the largest partition, and returns 0 if these rows have no times.
-func (j *newJob) closeSpan(ctx context.Context) (float64, error) {
+func (j *newJob) timeSpanOfLastTenths(ctx context.Context) (float64, error) {
 	const probeRows = 15 // enough rows that a few wrong times do not move their median
 	s := j.doc.Spec
 	var largest tidemill.Range
@@ -106,7 +106,7 @@ func (j *newJob) closeSpan(ctx context.Context) (float64, error) {
 			largest, partition = r, p
 		}
 	}
-	clock := feature.NewClock(s, j.info.Schema)
+	clock := feature.NewEventTimeReader(s, j.info.Schema)
 	var medians [2]float64
 	for i, to := range []int64{largest.Next - (largest.Next-largest.First)*closeTenths/10, largest.Next} {
 		from := max(largest.First, to-probeRows)

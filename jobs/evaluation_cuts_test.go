@@ -116,7 +116,7 @@ func TestCutsForDelay(t *testing.T) {
 		for at := int64(5000); at <= rows; at += gap {
 			want = append(want, at)
 		}
-		if got, err := j.cutsForDelay(t.Context(), evaluationCutsByTenths(s, info.Next)); err != nil || !slices.Equal(got, want) {
+		if got, err := j.addCutsForLabelDelay(t.Context(), evaluationCutsByTenths(s, info.Next)); err != nil || !slices.Equal(got, want) {
 			t.Errorf("delay %s: cuts at %v, want %v; %v", delay, got, want, err)
 		}
 	}

@@ -18,7 +18,7 @@ const shownRecords = 50
 
 // Events returns the history of a job and of its versions, oldest first.
 func (svc *Service) Events(ctx context.Context, job string) ([]jobrecord.Event, error) {
-	a, err := svc.record(ctx, job)
+	a, err := svc.readJobRecord(ctx, job)
 	_, perr := svc.pipeStatus(ctx, job)
 	if err != nil && perr != nil {
 		return nil, err
@@ -30,7 +30,7 @@ func (svc *Service) Events(ctx context.Context, job string) ([]jobrecord.Event, 
 	if perr == nil { // a pipe has neither snapshots nor versions
 		return out, nil
 	}
-	for _, more := range []func(context.Context, *tidemill.Assignment) ([]jobrecord.Event, error){svc.snapshotsMade, svc.versionsMade} {
+	for _, more := range []func(context.Context, *tidemill.Assignment) ([]jobrecord.Event, error){svc.snapshotEvents, svc.versionEvents} {
 		some, err := more(ctx, &a)
 		if err != nil {
 			return nil, err
@@ -41,7 +41,7 @@ func (svc *Service) Events(ctx context.Context, job string) ([]jobrecord.Event, 
 	return out, nil
 }
 
-func (svc *Service) snapshotsMade(ctx context.Context, a *tidemill.Assignment) ([]jobrecord.Event, error) {
+func (svc *Service) snapshotEvents(ctx context.Context, a *tidemill.Assignment) ([]jobrecord.Event, error) {
 	chain, err := snapshot.ManifestChain(svc.cfg.Bucket, a.Job)
 	if err != nil {
 		return nil, err
@@ -63,7 +63,7 @@ func (svc *Service) snapshotsMade(ctx context.Context, a *tidemill.Assignment) (
 	return out, nil
 }
 
-func (svc *Service) versionsMade(ctx context.Context, a *tidemill.Assignment) ([]jobrecord.Event, error) {
+func (svc *Service) versionEvents(ctx context.Context, a *tidemill.Assignment) ([]jobrecord.Event, error) {
 	b, model := svc.cfg.Bucket, a.Spec.Model
 	numbers, err := registry.ListVersions(ctx, b, model)
 	if err != nil {
@@ -92,15 +92,15 @@ func (svc *Service) versionsMade(ctx context.Context, a *tidemill.Assignment) ([
 			return nil, err
 		}
 		if err == nil && c.Kind != registry.ChampionFence && c.Kind != "gate" {
-			out = append(out, jobrecord.Event{At: c.At, Kind: "champion", What: fmt.Sprintf("%s version %d by %s: %s", changeNoun(c.Kind), c.Version, c.By, c.Why)})
+			out = append(out, jobrecord.Event{At: c.At, Kind: "champion", What: fmt.Sprintf("%s version %d by %s: %s", describeChampionChange(c.Kind), c.Version, c.By, c.Why)})
 		}
 	}
 	return out, nil
 }
 
-// changeNoun returns the words that describe a change of champion of the given kind in a job's event history, such as
+// describeChampionChange returns the words that describe a change of champion of the given kind in a job's event history, such as
 // "promotion of". The caller appends the version.
-func changeNoun(kind string) string {
+func describeChampionChange(kind string) string {
 	switch kind {
 	case gate.KindWithdraw:
 		return "withdrawal of"

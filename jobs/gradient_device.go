@@ -21,7 +21,7 @@ func (svc *Service) describeGradientDevice(ctx context.Context, a *tidemill.Assi
 	case a.Spec.Device == tidemill.DeviceCPU:
 		return "on processors"
 	case !gpus:
-		return "on processors: " + cmp.Or(engine.UnsupportedOnGPU(&a.Spec), a.Spec.CPUReason)
+		return "on processors: " + cmp.Or(engine.WhyUnsupportedOnGPU(&a.Spec), a.Spec.CPUReason)
 	}
 	pinned := strings.HasPrefix(a.Profile, tidemill.OnGPUs)
 	over := tidemill.JobOver(a.State)

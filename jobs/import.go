@@ -97,12 +97,12 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if out, handled, err := svc.importExported(ctx, o); handled {
 		return out, err
 	}
-	s, notes, err := svc.importSpec(ctx, o)
+	s, notes, err := svc.resolveImportSpec(ctx, o)
 	if err != nil {
 		return out, err
 	}
 	out.Notes = notes
-	data, err := svc.modelFile(ctx, o.Sum, tidemill.Place{File: o.File})
+	data, err := svc.loadUploadedModelFile(ctx, o.Sum, tidemill.Place{File: o.File})
 	if err != nil {
 		return out, err
 	}
@@ -115,7 +115,7 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if err != nil {
 		return out, err
 	}
-	c, err := svc.newCandidate(ctx, o, s, topic, info)
+	c, err := svc.newPendingImport(ctx, o, s, topic, info)
 	if err != nil {
 		return out, err
 	}
@@ -129,7 +129,7 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 		c.note("the predictions were not compared with the library's own; --check FILE does that")
 	}
 	out.Joins, out.Notes = c.joins, append(out.Notes, c.notes...)
-	cut, note, err := unseenCut(ctx, o.UnseenFrom, *s, topic, info)
+	cut, note, err := importEvaluationStart(ctx, o.UnseenFrom, *s, topic, info)
 	if err != nil {
 		return out, err
 	}
@@ -140,7 +140,7 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if err != nil {
 		return out, err
 	}
-	err = svc.addImported(ctx, o, v, &out, func(ctx context.Context) error {
+	err = svc.storeImportedVersion(ctx, o, v, &out, func(ctx context.Context) error {
 		_, err := snapshot.WriteGraph(ctx, svc.cfg.Bucket, data)
 		return err
 	})
@@ -154,9 +154,9 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	return out, nil
 }
 
-// addImported stores the version v and notifies the judge. It calls the callback store to write the graph and model
+// storeImportedVersion stores the version v and notifies the judge. It calls the callback store to write the graph and model
 // files of v again, because they may have been garbage-collected while no version referred to them.
-func (svc *Service) addImported(ctx context.Context, o *Import, v *snapshot.VersionFiles, out *Imported, store func(context.Context) error) error {
+func (svc *Service) storeImportedVersion(ctx context.Context, o *Import, v *snapshot.VersionFiles, out *Imported, store func(context.Context) error) error {
 	rec, err := registry.Serving(ctx, svc.cfg.Bucket, o.Model)
 	if err != nil {
 		return err
@@ -201,14 +201,14 @@ func (svc *Service) PreviewImport(ctx context.Context, o *Import, rowsOf string)
 	if err := snapshot.CheckName("model", o.Model); err != nil {
 		return out, err
 	}
-	if data, _ := snapshot.ReadGraph(ctx, svc.cfg.Bucket, o.Sum); modelkind.Of(data) == modelkind.Exported { // modelFile reports a read error
-		return out, errExportedFacts(o)
+	if data, _ := snapshot.ReadGraph(ctx, svc.cfg.Bucket, o.Sum); modelkind.Of(data) == modelkind.Exported { // loadUploadedModelFile reports a read error
+		return out, errForeignOnlyOptions(o)
 	}
-	s, _, err := svc.importSpec(ctx, o)
+	s, _, err := svc.resolveImportSpec(ctx, o)
 	if err != nil {
 		return out, err
 	}
-	if _, err := svc.modelFile(ctx, o.Sum, tidemill.Place{File: o.File}); err != nil {
+	if _, err := svc.loadUploadedModelFile(ctx, o.Sum, tidemill.Place{File: o.File}); err != nil {
 		return out, err
 	}
 	topic, err := source.OpenSpec(ctx, svc.cfg.Source, &s.Stream)
@@ -220,7 +220,7 @@ func (svc *Service) PreviewImport(ctx context.Context, o *Import, rowsOf string)
 	if err != nil {
 		return out, err
 	}
-	c, err := svc.newCandidate(ctx, o, s, topic, info)
+	c, err := svc.newPendingImport(ctx, o, s, topic, info)
 	if err != nil {
 		return out, err
 	}
@@ -234,12 +234,12 @@ func (svc *Service) PreviewImport(ctx context.Context, o *Import, rowsOf string)
 	return out, err
 }
 
-// importSpec returns the spec of an imported version, without its columns. The version predicts the same label as the
+// resolveImportSpec returns the spec of an imported version, without its columns. The version predicts the same label as the
 // model's other versions, or o.Label for a new model.
-func (svc *Service) importSpec(ctx context.Context, o *Import) (*tidemill.Spec, []string, error) {
+func (svc *Service) resolveImportSpec(ctx context.Context, o *Import) (*tidemill.Spec, []string, error) {
 	var base *tidemill.Spec
 	var notes []string
-	was, err := svc.newestTrained(ctx, o.Model)
+	was, err := svc.newestTrainedSpec(ctx, o.Model)
 	switch {
 	case err != nil:
 		return nil, nil, err
@@ -252,15 +252,15 @@ func (svc *Service) importSpec(ctx context.Context, o *Import) (*tidemill.Spec, 
 	case was != nil:
 		return nil, nil, tidemill.Invalid("model %q has versions, which predict column %s of topic %s", "leave --topic and --label out, or choose another name", o.Model, was.Label.Column, was.Stream.Topic)
 	default:
-		if base, notes, err = svc.importLabel(ctx, o); err != nil {
+		if base, notes, err = svc.inferImportLabel(ctx, o); err != nil {
 			return nil, nil, err
 		}
 	}
-	return importedSpec(o.Model, base), notes, nil
+	return importSpecFromBase(o.Model, base), notes, nil
 }
 
-// importedSpec returns the spec of an imported version that predicts the label of base. The spec has no columns yet.
-func importedSpec(name string, base *tidemill.Spec) *tidemill.Spec {
+// importSpecFromBase returns the spec of an imported version that predicts the label of base. The spec has no columns yet.
+func importSpecFromBase(name string, base *tidemill.Spec) *tidemill.Spec {
 	rate := tidemill.OptimizerChoice{Kind: tidemill.SGD, LR: 0.01} // placeholder: an imported model is never trained
 	s := &tidemill.Spec{
 		Model: name, Stream: base.Stream, Label: base.Label, Gate: base.Gate, Serve: base.Serve, Time: base.Time, Weight: base.Weight, Shards: max(1, base.Shards),
@@ -279,9 +279,9 @@ func importedSpec(name string, base *tidemill.Spec) *tidemill.Spec {
 	return s
 }
 
-// newestTrained returns the spec of the newest version that the model's own job trained, or else the spec of its newest
+// newestTrainedSpec returns the spec of the newest version that the model's own job trained, or else the spec of its newest
 // other version. It returns nil if the model has no version.
-func (svc *Service) newestTrained(ctx context.Context, name string) (*tidemill.Spec, error) {
+func (svc *Service) newestTrainedSpec(ctx context.Context, name string) (*tidemill.Spec, error) {
 	numbers, err := registry.ListVersions(ctx, svc.cfg.Bucket, name)
 	if err != nil {
 		return nil, err
@@ -302,8 +302,8 @@ func (svc *Service) newestTrained(ctx context.Context, name string) (*tidemill.S
 	return imported, nil
 }
 
-// importLabel infers the label type and classes of a new model from its topic.
-func (svc *Service) importLabel(ctx context.Context, o *Import) (*tidemill.Spec, []string, error) {
+// inferImportLabel infers the label type and classes of a new model from its topic.
+func (svc *Service) inferImportLabel(ctx context.Context, o *Import) (*tidemill.Spec, []string, error) {
 	if o.Topic == "" || o.Label == "" {
 		return nil, nil, tidemill.Invalid("a new model needs a topic and the column that it predicts", "give --topic and --label")
 	}
@@ -330,7 +330,7 @@ func (svc *Service) inferLabelFromTopic(ctx context.Context, o *Import, topic so
 	if !feature.ExtendSchema(doc.Spec, j.info.Schema).HasField(o.Label) {
 		return nil, nil, tidemill.Invalid("topic %s has no column %q", "it has "+strings.Join(columnNames(j.info.Schema), ", "), o.Topic, o.Label)
 	}
-	err = j.readLabel(ctx)
+	err = j.inferLabelFromSample(ctx)
 	return j.doc.Spec, j.out.Notes, err
 }
 
@@ -342,9 +342,9 @@ func columnNames(schema *arrow.Schema) []string {
 	return all
 }
 
-// importedFiles returns the parameters of an imported version. They form an identity linear model: each output has one
+// importedParameters returns the parameters of an imported version. They form an identity linear model: each output has one
 // score column, with weight 1.
-func importedFiles(m *model.Model) (*snapshot.VersionFiles, error) {
+func importedParameters(m *model.Model) (*snapshot.VersionFiles, error) {
 	s := m.Spec
 	schema, err := model.EncodeSchema(m.Schema)
 	if err != nil {
@@ -361,7 +361,7 @@ func importedFiles(m *model.Model) (*snapshot.VersionFiles, error) {
 				values[k*len(s.Features)+k] = 1
 			}
 		}
-		v.Tensors = append(v.Tensors, snapshot.FrozenTensor{TensorSpec: t.TensorSpec, Values: values})
+		v.Tensors = append(v.Tensors, snapshot.VersionTensor{TensorSpec: t.TensorSpec, Values: values})
 	}
 	return v, nil
 }
@@ -370,15 +370,15 @@ func importedFiles(m *model.Model) (*snapshot.VersionFiles, error) {
 // rows with their predictions (probe rows), by which the judge verifies it.
 func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model, cut tidemill.Cut, info source.Info) (*snapshot.VersionFiles, error) {
 	s := m.Spec
-	v, err := importedFiles(m)
+	v, err := importedParameters(m)
 	if err != nil {
 		return nil, err
 	}
 	v.Version = tidemill.Version{
 		Model: o.Model, Lineage: tidemill.ImportLineage, Cut: cut, Ready: cut, SpecHash: s.Hash(), Created: time.Now().UTC(), Profile: m.Engine.Profile(),
-		Digest: snapshot.SumParts(nil).String(),
+		Digest: snapshot.DigestOfParts(nil).String(),
 	}
-	if v.Probes.Rows, err = predict.FirstRows(ctx, svc.cfg.Source, m, info.First, info.Next); err != nil || v.Probes.Rows == nil {
+	if v.Probes.Rows, err = predict.SampleProbeRows(ctx, svc.cfg.Source, m, info.First, info.Next); err != nil || v.Probes.Rows == nil {
 		return v, err
 	}
 	loaded, err := predict.Load(v)

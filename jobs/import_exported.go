@@ -34,7 +34,7 @@ func (svc *Service) importExported(ctx context.Context, o *Import) (out Imported
 		return out, err != nil && !errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrInvalid), err
 	}
 	if len(o.Columns) > 0 || o.Positive != "" || len(o.Classes) > 0 || o.Scale != "" || len(o.Check) > 0 || o.Missing != nil || o.Codes || len(o.Categorical) > 0 {
-		return out, true, errExportedFacts(o)
+		return out, true, errForeignOnlyOptions(o)
 	}
 	f, err := exported.Decode(ctx, data)
 	if err != nil {
@@ -42,25 +42,25 @@ func (svc *Service) importExported(ctx context.Context, o *Import) (out Imported
 	}
 	defer f.Close()
 	out = Imported{Model: o.Model, Notes: []string{fmt.Sprintf("it was exported as version %d of model %s", f.Version.Number, f.Version.Model)}}
-	v, err := svc.exportedVersion(ctx, o, f, &out)
+	v, err := svc.convertExportedVersion(ctx, o, f, &out)
 	if err == nil {
-		err = svc.copyStored(ctx, f)
+		err = svc.copyExportedFilesToStore(ctx, f)
 	}
 	if err == nil {
-		err = svc.addImported(ctx, o, v, &out, func(ctx context.Context) error { return svc.copyStored(ctx, f) })
+		err = svc.storeImportedVersion(ctx, o, v, &out, func(ctx context.Context) error { return svc.copyExportedFilesToStore(ctx, f) })
 	}
 	return out, true, err
 }
 
-// errExportedFacts returns the error for import options that apply only to another library's model file.
-func errExportedFacts(o *Import) error {
+// errForeignOnlyOptions returns the error for import options that apply only to another library's model file.
+func errForeignOnlyOptions(o *Import) error {
 	return tidemill.Invalid("%s is an exported model, which names its columns and classes and has its own checks",
 		"give no option but --topic and --unseen-from", o.File)
 }
 
-// exportedVersion converts the version in an exported file into a version of o.Model. It keeps the file's probe rows,
+// convertExportedVersion converts the version in an exported file into a version of o.Model. It keeps the file's probe rows,
 // with which the judge verifies the version.
-func (svc *Service) exportedVersion(ctx context.Context, o *Import, f *exported.File, out *Imported) (*snapshot.VersionFiles, error) {
+func (svc *Service) convertExportedVersion(ctx context.Context, o *Import, f *exported.File, out *Imported) (*snapshot.VersionFiles, error) {
 	v, err := snapshot.ReadVersionInBackground(ctx, f.Store, f.VersionManifest, nil)
 	if err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func (svc *Service) exportedVersion(ctx context.Context, o *Import, f *exported.
 	if _, err := model.Driver(s); err != nil {
 		return nil, err
 	}
-	oldest, err := jobrecord.OldestMembers(ctx, svc.cfg.Sessions)
+	oldest, err := jobrecord.FindOldestRelease(ctx, svc.cfg.Sessions)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (svc *Service) exportedVersion(ctx context.Context, o *Import, f *exported.
 		return nil, tidemill.Invalid("%s has rules: %d, which the older programs on %s do not know", "upgrade these nodes first", o.File, s.Rules, strings.Join(oldest.Members, ", "))
 	}
 	trained := s.Stream
-	if err := svc.adoptSpec(ctx, o, s); err != nil {
+	if err := svc.adaptExportedSpec(ctx, o, s); err != nil {
 		return nil, err
 	}
 	topic, err := source.OpenSpec(ctx, svc.cfg.Source, &s.Stream)
@@ -91,10 +91,10 @@ func (svc *Service) exportedVersion(ctx context.Context, o *Import, f *exported.
 	if err != nil {
 		return nil, err
 	}
-	if out.Joins, err = sameColumns(s, f.Schema, info.Schema); err != nil {
+	if out.Joins, err = matchTrainedColumns(s, f.Schema, info.Schema); err != nil {
 		return nil, withFilePlace(err, o.File)
 	}
-	if err := svc.followImported(ctx, s, &trained, info.Schema, out); err != nil {
+	if err := svc.setImportWindowSource(ctx, s, &trained, info.Schema, out); err != nil {
 		return nil, withFilePlace(err, o.File)
 	}
 	if v.SchemaIPC, err = model.EncodeSchema(info.Schema); err != nil {
@@ -110,7 +110,7 @@ func (svc *Service) exportedVersion(ctx context.Context, o *Import, f *exported.
 	if windowed.KeepsKeyState(s) && info.Partitions > 1 {
 		s.Train.Lanes = 1
 	}
-	cut, note, err := unseenCut(ctx, o.UnseenFrom, *s, topic, info)
+	cut, note, err := importEvaluationStart(ctx, o.UnseenFrom, *s, topic, info)
 	if note != "" {
 		out.Notes = append(out.Notes, note)
 	}
@@ -121,9 +121,9 @@ func (svc *Service) exportedVersion(ctx context.Context, o *Import, f *exported.
 	return v, err
 }
 
-// adoptSpec adapts the spec of an exported version to the model o.Model. It changes nothing that predictions depend on.
-func (svc *Service) adoptSpec(ctx context.Context, o *Import, s *tidemill.Spec) error {
-	host, err := svc.newestTrained(ctx, o.Model)
+// adaptExportedSpec adapts the spec of an exported version to the model o.Model. It changes nothing that predictions depend on.
+func (svc *Service) adaptExportedSpec(ctx context.Context, o *Import, s *tidemill.Spec) error {
+	host, err := svc.newestTrainedSpec(ctx, o.Model)
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (svc *Service) adoptSpec(ctx context.Context, o *Import, s *tidemill.Spec) 
 	}
 	const remedy = "import it under a new model name"
 	if !s.SameTask(host) {
-		return tidemill.Invalid("%s cannot be compared with model %q: it predicts %s, and the model %s", remedy, o.File, o.Model, taskText(s), taskText(host))
+		return tidemill.Invalid("%s cannot be compared with model %q: it predicts %s, and the model %s", remedy, o.File, o.Model, describeLabelAndFilter(s), describeLabelAndFilter(host))
 	}
 	if s.Remembers() && !reflect.DeepEqual(windowed.Columns(s), windowed.Columns(host)) {
 		_, err := jobrecord.Read(ctx, svc.cfg.Records, o.Model)
@@ -160,9 +160,9 @@ func (svc *Service) adoptSpec(ctx context.Context, o *Import, s *tidemill.Spec) 
 	return nil
 }
 
-// followImported sets the topic and the pipes from which replicas compute the windows of an exported version. This
+// setImportWindowSource sets the topic and the pipes from which replicas compute the windows of an exported version. This
 // cluster's pipes come first, then the model's stream.follow, and then the stream that the version was trained on.
-func (svc *Service) followImported(ctx context.Context, s *tidemill.Spec, trained *tidemill.StreamSpec, schema *arrow.Schema, out *Imported) error {
+func (svc *Service) setImportWindowSource(ctx context.Context, s *tidemill.Spec, trained *tidemill.StreamSpec, schema *arrow.Schema, out *Imported) error {
 	host := s.Stream
 	s.Stream.Follow, s.Stream.Pipes = "", nil
 	steps, notes, err := svc.pipesForWindows(ctx, s, schema)
@@ -177,7 +177,7 @@ func (svc *Service) followImported(ctx context.Context, s *tidemill.Spec, traine
 	case trained.Follow != "" && trained.Topic == host.Topic:
 		with := *s
 		with.Stream.Follow, with.Stream.Pipes = trained.Follow, trained.Pipes
-		l, err := follow.OpenEvents(ctx, svc.cfg.Source, &with)
+		l, err := follow.OpenEventTopic(ctx, svc.cfg.Source, &with)
 		if err != nil {
 			out.Notes = append(out.Notes, fmt.Sprintf("its replicas followed topic %s, which cannot be read here, so windows count a row only once it is in topic %s", trained.Follow, host.Topic))
 			return ctx.Err()
@@ -188,8 +188,8 @@ func (svc *Service) followImported(ctx context.Context, s *tidemill.Spec, traine
 	return nil
 }
 
-// taskText describes the label that a spec predicts and the rows that it selects.
-func taskText(s *tidemill.Spec) string {
+// describeLabelAndFilter describes the label that a spec predicts and the rows that it selects.
+func describeLabelAndFilter(s *tidemill.Spec) string {
 	l := &s.Label
 	text := fmt.Sprintf("column %s (%s)", l.Column, cmp.Or(l.Type, tidemill.Binary))
 	if classes := slices.Concat(l.Negative, l.Positive, l.Classes); len(classes) > 0 {
@@ -207,9 +207,9 @@ func taskText(s *tidemill.Spec) string {
 	return text
 }
 
-// sameColumns returns the columns that s reads. It checks that the topic has each of them, with the type that s was
+// matchTrainedColumns returns the columns that s reads. It checks that the topic has each of them, with the type that s was
 // trained on.
-func sameColumns(s *tidemill.Spec, trained, topic *arrow.Schema) ([]expr.Join, error) {
+func matchTrainedColumns(s *tidemill.Spec, trained, topic *arrow.Schema) ([]expr.Join, error) {
 	names, err := requestColumns(s, trained)
 	if err != nil {
 		return nil, err
@@ -229,12 +229,12 @@ func sameColumns(s *tidemill.Spec, trained, topic *arrow.Schema) ([]expr.Join, e
 		}
 		joins = append(joins, expr.Join{Input: name, Column: name})
 	}
-	_, _, err = model.Plans(s, topic) // this also checks the label column
+	_, _, err = model.CompileFeaturesAndWindows(s, topic) // this also checks the label column
 	return joins, err
 }
 
-// copyStored copies the graph and model files of f to the cluster's store.
-func (svc *Service) copyStored(ctx context.Context, f *exported.File) error {
+// copyExportedFilesToStore copies the graph and model files of f to the cluster's store.
+func (svc *Service) copyExportedFilesToStore(ctx context.Context, f *exported.File) error {
 	for _, sum := range f.Spec.Stored() {
 		svc.uploads.ProtectGraph(sum)
 		data, err := snapshot.ReadGraph(ctx, f.Store, sum)

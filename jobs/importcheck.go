@@ -55,10 +55,10 @@ func (c *pendingImport) note(format string, args ...any) {
 	c.notes = append(c.notes, fmt.Sprintf(format, args...))
 }
 
-// newCandidate matches the inputs of a loaded model file to the topic's columns, and adds the file to s. The caller
+// newPendingImport matches the inputs of a loaded model file to the topic's columns, and adds the file to s. The caller
 // must release the candidate's sample.
-func (svc *Service) newCandidate(ctx context.Context, o *Import, s *tidemill.Spec, topic source.Topic, info source.Info) (*pendingImport, error) {
-	oldest, err := jobrecord.OldestMembers(ctx, svc.cfg.Sessions)
+func (svc *Service) newPendingImport(ctx context.Context, o *Import, s *tidemill.Spec, topic source.Topic, info source.Info) (*pendingImport, error) {
+	oldest, err := jobrecord.FindOldestRelease(ctx, svc.cfg.Sessions)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func (svc *Service) newCandidate(ctx context.Context, o *Import, s *tidemill.Spe
 		return nil, err
 	}
 	if s.Import != nil && s.Import.Categorical == nil {
-		s.Import.Categorical = expr.FindCategorical(s, c.sample, o.File, o.Columns)
+		s.Import.Categorical = expr.InferCategoricalColumns(s, c.sample, o.File, o.Columns)
 	}
 	if c.joins, err = expr.MatchModelInputs(s, c.sample, o.File, o.Columns); err != nil {
 		c.sample.Release()
@@ -143,7 +143,7 @@ func (c *pendingImport) rowsToCheck() ([]byte, error) {
 func (c *pendingImport) compile(ctx context.Context) (*model.Model, error) {
 	s, schema := c.spec, c.sample.Schema()
 	scores, err := c.outputExprs()
-	if err = cmp.Or(err, c.checkInputs()); err != nil {
+	if err = cmp.Or(err, c.checkCategoryValues()); err != nil {
 		return nil, err
 	}
 	for k, score := range scores {
@@ -161,16 +161,16 @@ func (c *pendingImport) compile(ctx context.Context) (*model.Model, error) {
 	if err != nil {
 		return nil, withFilePlace(err, c.o.File)
 	}
-	if err := c.checkAnswers(m); err != nil {
+	if err := c.checkPredictionsOnSample(m); err != nil {
 		m.Close()
 		return nil, err
 	}
 	return m, nil
 }
 
-// checkInputs adds a note about values that match none of the model's categories. It returns an error if no value of a
+// checkCategoryValues adds a note about values that match none of the model's categories. It returns an error if no value of a
 // column matches.
-func (c *pendingImport) checkInputs() error {
+func (c *pendingImport) checkCategoryValues() error {
 	if len(c.o.Columns) == 0 && len(c.joins) > 1 && c.joins[0].Input == "" {
 		c.note("the file does not name its inputs, so it gets the topic's numeric columns in order; --columns names others")
 	}
@@ -185,8 +185,8 @@ func (c *pendingImport) checkInputs() error {
 	return nil
 }
 
-func (c *pendingImport) checkAnswers(m *model.Model) error {
-	files, err := importedFiles(m)
+func (c *pendingImport) checkPredictionsOnSample(m *model.Model) error {
+	files, err := importedParameters(m)
 	if err != nil {
 		return err
 	}
@@ -216,14 +216,14 @@ func (c *pendingImport) checkAnswers(m *model.Model) error {
 	case err != nil:
 		return err
 	case c.spec.Label.Type == tidemill.Regression:
-		return c.checkLink(answers, labels)
+		return c.checkOutputsNotLogScale(answers, labels)
 	}
-	return c.checkClasses(answers, labels)
+	return c.checkClassifierOnSample(answers, labels)
 }
 
-// checkLink rejects a regressor whose outputs fit the labels far better when read as logarithms. Exporters drop the
+// checkOutputsNotLogScale rejects a regressor whose outputs fit the labels far better when read as logarithms. Exporters drop the
 // link function of a Poisson or Tweedie loss.
-func (c *pendingImport) checkLink(answers, labels []float32) error {
+func (c *pendingImport) checkOutputsNotLogScale(answers, labels []float32) error {
 	if c.o.Scale != "" || c.o.NoCheck || c.o.Check != nil || c.spec.Label.Offset != 0 || len(labels) < 100 || slices.Min(labels) < 0 || !c.file.MayLackLink {
 		return nil
 	}
@@ -238,8 +238,8 @@ func (c *pendingImport) checkLink(answers, labels []float32) error {
 	return nil
 }
 
-// checkClasses verifies the assumptions about a classifier on the sample, and warns if its ranking is inverted.
-func (c *pendingImport) checkClasses(answers, labels []float32) error {
+// checkClassifierOnSample verifies the assumptions about a classifier on the sample, and warns if its ranking is inverted.
+func (c *pendingImport) checkClassifierOnSample(answers, labels []float32) error {
 	sheet, width, others := evalmetrics.New(c.spec.Label), len(answers)/len(labels), 0
 	for i, y := range labels {
 		if err := sheet.Add(float64(y), 1, answers[i*width:][:width]); err != nil {

@@ -55,9 +55,9 @@ func (c *pendingImport) outputExprs() ([]string, error) {
 	case o.Scale == ScaleLogOdds && m.Predicts != foreign.Number:
 		return nil, importError(o, "leave --scale out", "it predicts %s", m.DescribeOutput())
 	case l.Type == tidemill.Multiclass:
-		return c.classScores()
+		return c.classScoreExprs()
 	case l.Type != tidemill.Regression:
-		score, err := c.binaryScore()
+		score, err := c.binaryLogOddsExpr()
 		return []string{score}, err
 	case m.Predicts != foreign.Number:
 		return nil, importError(o, "import a regressor", "it predicts %s, and column %s is a number", m.DescribeOutput(), l.Column)
@@ -78,8 +78,8 @@ func (c *pendingImport) outputExprs() ([]string, error) {
 
 const scaleRemedy = "specify their scale: --scale probability or --scale log-odds"
 
-// holdsProbabilities reports whether the file's numeric outputs are probabilities. Otherwise they are log-odds.
-func (c *pendingImport) holdsProbabilities() (bool, error) {
+// outputsProbabilities reports whether the file's numeric outputs are probabilities. Otherwise they are log-odds.
+func (c *pendingImport) outputsProbabilities() (bool, error) {
 	switch {
 	case c.o.Scale != "":
 		return c.o.Scale == ScaleProbability, nil
@@ -97,15 +97,15 @@ func clampProbabilityExpr(score string) string {
 	return fmt.Sprintf("(CASE WHEN %s < 6e-8 THEN 6e-8 WHEN %[1]s > 1 - 6e-8 THEN 1 - 6e-8 ELSE %[1]s END)", score)
 }
 
-// binaryScore returns an expression for the log-odds of the label's positive class.
-func (c *pendingImport) binaryScore() (string, error) {
+// binaryLogOddsExpr returns an expression for the log-odds of the label's positive class.
+func (c *pendingImport) binaryLogOddsExpr() (string, error) {
 	m := c.file
 	k, err := c.positiveClass()
 	c.outputs = []int{k}
 	if err != nil || m.Predicts != foreign.Number {
 		return c.scoreExpr(k), err
 	}
-	probabilities, err := c.holdsProbabilities()
+	probabilities, err := c.outputsProbabilities()
 	score := c.scoreExpr(min(k, m.Outputs-1))
 	switch {
 	case probabilities:
@@ -162,7 +162,7 @@ func (c *pendingImport) positiveClass() (int, error) {
 			return k, nil
 		}
 	}
-	if _, number := classValue(names[1]); !number {
+	if _, number := parseNumericClassName(names[1]); !number {
 		return 0, ask
 	}
 	// scikit-learn's classifiers number the labels in sorted order, while users who encode labels by hand give 1 to the
@@ -172,9 +172,9 @@ func (c *pendingImport) positiveClass() (int, error) {
 	return 1, nil
 }
 
-// classScores returns one expression per class: the logarithm of its probability, or a network's logit. The softmax of
+// classScoreExprs returns one expression per class: the logarithm of its probability, or a network's logit. The softmax of
 // either gives the probabilities.
-func (c *pendingImport) classScores() (scores []string, err error) {
+func (c *pendingImport) classScoreExprs() (scores []string, err error) {
 	m, o, l := c.file, c.o, &c.spec.Label
 	switch {
 	case max(m.Outputs, 2) != len(l.Classes) || m.Predicts == foreign.Number && m.Outputs == 1:
@@ -200,7 +200,7 @@ func (c *pendingImport) classScores() (scores []string, err error) {
 	}
 	probabilities := false
 	if m.Predicts == foreign.Number {
-		probabilities, err = c.holdsProbabilities()
+		probabilities, err = c.outputsProbabilities()
 	}
 	for _, class := range l.Classes {
 		k := classIndex(names, class)
@@ -215,8 +215,8 @@ func (c *pendingImport) classScores() (scores []string, err error) {
 	return scores, err
 }
 
-// classValue parses a class name that is a number or a boolean.
-func classValue(name string) (float64, bool) {
+// parseNumericClassName parses a class name that is a number or a boolean.
+func parseNumericClassName(name string) (float64, bool) {
 	if at := slices.Index([]string{"false", "true"}, strings.ToLower(name)); at >= 0 {
 		return float64(at), true
 	}
@@ -227,8 +227,8 @@ func classValue(name string) (float64, bool) {
 // sameClass reports whether two names mean one class, as 1, 1.0 and True do.
 func sameClass(a, b string) bool {
 	a, b = strings.TrimSpace(a), strings.TrimSpace(b)
-	x, aNumber := classValue(a)
-	y, bNumber := classValue(b)
+	x, aNumber := parseNumericClassName(a)
+	y, bNumber := parseNumericClassName(b)
 	return a == b || aNumber && bNumber && x == y
 }
 

@@ -27,7 +27,7 @@ type Submission struct {
 
 // Accept validates a whole submission against its topic and starts the job; see SubmitFrom.
 func (svc *Service) Accept(ctx context.Context, s *Submission) (SubmitStatus, error) {
-	if err := upload.CheckJobFile(s.YAML); err != nil {
+	if err := upload.CheckJobFileSize(s.YAML); err != nil {
 		return SubmitStatus{}, err
 	}
 	if sql.IsInsert(s.YAML) {
@@ -36,7 +36,7 @@ func (svc *Service) Accept(ctx context.Context, s *Submission) (SubmitStatus, er
 		}
 		return svc.submitPipe(ctx, s)
 	}
-	doc, rows, located, err := s.document()
+	doc, rows, located, err := s.parseWithOverrides()
 	if err != nil {
 		return SubmitStatus{}, err
 	}
@@ -45,30 +45,30 @@ func (svc *Service) Accept(ctx context.Context, s *Submission) (SubmitStatus, er
 	case rows == nil:
 		st, err = svc.submit(ctx, doc, s.From, s.RivalOf)
 	case s.RivalOf != "":
-		st, err = svc.submitLateRival(ctx, s, doc, rows)
+		st, err = svc.submitRivalOnJoinedTopic(ctx, s, doc, rows)
 	default:
-		return svc.submitLate(ctx, s, doc, rows, located)
+		return svc.submitWithLabelJoin(ctx, s, doc, rows, located)
 	}
 	return st, located(err)
 }
 
-// document parses the job file with parseJobFile, and applies the submission's flags and files. Each call returns a new
+// parseWithOverrides parses the job file with parseJobFile, and applies the submission's flags and files. Each call returns a new
 // document.
-func (s *Submission) document() (doc *spec.Document, rows *sql.Rows, located func(error) error, err error) {
+func (s *Submission) parseWithOverrides() (doc *spec.Document, rows *sql.Rows, located func(error) error, err error) {
 	if doc, rows, located, err = parseJobFile(s.YAML, s.File); err != nil {
 		return nil, nil, nil, err
 	}
 	doc.Change(func(d *tidemill.Spec) {
 		d.Train.UntilEnd = d.Train.UntilEnd || s.UntilEnd
-		setGraph(d, s.Graph)
-		setModelFiles(d, s.Files)
+		setGraphChecksum(d, s.Graph)
+		setModelFileChecksums(d, s.Files)
 	})
 	return doc, rows, located, nil
 }
 
 // NeedsOf returns the graph file and model files that a job file refers to.
 func NeedsOf(yaml []byte, file string) (Needs, error) {
-	if err := upload.CheckJobFile(yaml); err != nil {
+	if err := upload.CheckJobFileSize(yaml); err != nil {
 		return Needs{}, err
 	}
 	if sql.IsInsert(yaml) {
@@ -87,7 +87,7 @@ func (svc *Service) Spec(ctx context.Context, job string) (string, error) {
 	if p, err := svc.pipeStatus(ctx, job); err == nil {
 		return p.SQL + "\n", nil
 	}
-	a, err := svc.record(ctx, job)
+	a, err := svc.readJobRecord(ctx, job)
 	if err != nil {
 		return "", err
 	}

@@ -29,7 +29,7 @@ func TestComplete(t *testing.T) {
 		Job: "m", Lineage: "1", State: tidemill.JobRunning, Program: jobrecord.Program, Proofs: []int64{3},
 		Spec: tidemill.Spec{Model: "m", Columns: []tidemill.MemorySpec{{Name: "n"}}},
 	}
-	must(t, jobrecord.KeepWhole(t.Context(), records, &whole))
+	must(t, jobrecord.StoreCompleteCopy(t.Context(), records, &whole))
 	older := whole
 	older.Program, older.Proofs, older.Spec.Columns = 0, nil, nil
 	for _, c := range []struct {

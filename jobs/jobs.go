@@ -41,7 +41,7 @@ type Leader interface {
 	Wrote(job string, revision uint64) (a tidemill.Assignment, ok bool)
 	// Live returns the job state that exists only in the leader's memory, or nil if the leader does not run the job. If
 	// the leader cannot run the job, unknown gives the reason.
-	Live(job string) (live *wire.JobLive, unknown string)
+	Live(job string) (live *wire.LiveJobStatus, unknown string)
 }
 
 // Judge handles the commands and queries on model versions.
@@ -108,7 +108,7 @@ func (svc *Service) Busy(job string) bool { return svc.cfg.Leader.Busy(job) }
 
 // Names lists all jobs, sorted.
 func (svc *Service) Names(ctx context.Context) ([]string, error) {
-	return jobrecord.Names(ctx, svc.cfg.Records)
+	return jobrecord.JobNames(ctx, svc.cfg.Records)
 }
 
 // Members lists the processes that hold a session, sorted by name.
@@ -116,9 +116,9 @@ func (svc *Service) Members(ctx context.Context) ([]wire.Session, error) {
 	return jobrecord.Members(ctx, svc.cfg.Sessions)
 }
 
-// record reads the record of a job that is expected to exist. If it does not, record lists all jobs to suggest a
+// readJobRecord reads the record of a job that is expected to exist. If it does not, record lists all jobs to suggest a
 // similar name in the error.
-func (svc *Service) record(ctx context.Context, job string) (tidemill.Assignment, error) {
+func (svc *Service) readJobRecord(ctx context.Context, job string) (tidemill.Assignment, error) {
 	a, err := jobrecord.Read(ctx, svc.cfg.Records, job)
 	if !errors.Is(err, tidemill.ErrNotFound) {
 		return a, err
@@ -139,7 +139,7 @@ func (svc *Service) record(ctx context.Context, job string) (tidemill.Assignment
 
 // logEvent logs an event of a job and stores it in the job's history.
 func (svc *Service) logEvent(ctx context.Context, job, kind, what string) {
-	jobrecord.Log(ctx, svc.log, svc.cfg.Bucket, job, kind, what)
+	jobrecord.LogAndAppendEvent(ctx, svc.log, svc.cfg.Bucket, job, kind, what)
 }
 
 // pollInterval is how often waitUntil checks its condition without a change notification. Another trainer may have

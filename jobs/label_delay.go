@@ -15,26 +15,26 @@ import (
 
 // This file sets label.delay for a job whose file does not state it.
 
-// labelDelay is a label delay that the job file does not state. It is derived from a label join or from a rival's
+// impliedLabelDelay is a label delay that the job file does not state. It is derived from a label join or from a rival's
 // model.
-type labelDelay struct {
+type impliedLabelDelay struct {
 	delay  tidemill.Delay
 	column string // name of the event time column; "" if the job's topic has none
 	origin string // describes the source of the delay, for notes to the user
 }
 
 // joinDelay returns the delay of a label join that waits for labels for the duration within.
-func joinDelay(topic string, within time.Duration, column string) labelDelay {
-	return labelDelay{tidemill.Delay{Time: within}, column, "the interval of the label join that fills topic " + topic}
+func joinDelay(topic string, within time.Duration, column string) impliedLabelDelay {
+	return impliedLabelDelay{tidemill.Delay{Time: within}, column, "the interval of the label join that fills topic " + topic}
 }
 
-// topicDelay returns the delay of the label join that fills a job's topic, or the zero value if there is none.
-func (svc *Service) topicDelay(ctx context.Context, s *tidemill.StreamSpec) (labelDelay, error) {
+// labelDelayOfTopic returns the delay of the label join that fills a job's topic, or the zero value if there is none.
+func (svc *Service) labelDelayOfTopic(ctx context.Context, s *tidemill.StreamSpec) (impliedLabelDelay, error) {
 	if svc.cfg.Pipes == nil || s.Kafka != nil {
-		return labelDelay{}, nil
+		return impliedLabelDelay{}, nil
 	}
 	pipes, err := svc.cfg.Pipes.List(ctx)
-	var longest labelDelay
+	var longest impliedLabelDelay
 	for i := range pipes {
 		if p := &pipes[i]; p.Into == s.Topic && p.Within > longest.delay.Time {
 			longest = joinDelay(s.Topic, p.Within, p.TimeColumn)
@@ -43,18 +43,18 @@ func (svc *Service) topicDelay(ctx context.Context, s *tidemill.StreamSpec) (lab
 	return longest, err
 }
 
-// implyDelay sets label.delay unless the job file sets it, even to 0. A rival job gets the delay of the model that it
+// setImpliedLabelDelay sets label.delay unless the job file sets it, even to 0. A rival job gets the delay of the model that it
 // competes with. Any other job gets the delay of the label join that writes its topic. If the delay is in event time
 // and the file names no time column, that column is taken from the same source.
-func (j *newJob) implyDelay(ctx context.Context) (err error) {
+func (j *newJob) setImpliedLabelDelay(ctx context.Context) (err error) {
 	doc, implied := j.doc, j.join
 	switch {
 	case !doc.Spec.HasLabel():
 		return nil
 	case j.host != nil && edition.LabelDelay.In(j.host.Rules):
-		implied = labelDelay{j.host.Label.Delay, j.host.Time.Column, "that of model " + j.rivalOf}
+		implied = impliedLabelDelay{j.host.Label.Delay, j.host.Time.Column, "that of model " + j.rivalOf}
 	case implied.delay.IsZero():
-		if implied, err = j.svc.topicDelay(ctx, &doc.Spec.Stream); err != nil {
+		if implied, err = j.svc.labelDelayOfTopic(ctx, &doc.Spec.Stream); err != nil {
 			return err
 		}
 	}
@@ -64,8 +64,8 @@ func (j *newJob) implyDelay(ctx context.Context) (err error) {
 	}
 	switch {
 	case doc.SetsKey("label.delay") || !delay.IsZero() || implied.delay.IsZero():
-	case !edition.LabelDelay.In(j.rules()):
-		j.note(fmt.Sprintf("labels arrive %s late, and a job with rules: %d cannot take that into account: its reported losses may be lower than clients will see", implied.delay, j.rules()))
+	case !edition.LabelDelay.In(j.effectiveEdition()):
+		j.note(fmt.Sprintf("labels arrive %s late, and a job with rules: %d cannot take that into account: its reported losses may be lower than clients will see", implied.delay, j.effectiveEdition()))
 	case implied.delay.Time > 0 && column == "":
 		j.note(fmt.Sprintf("labels arrive %s late, and the job has no time column: name one in time.column, or state label.delay in rows", implied.delay))
 	default:
@@ -89,7 +89,7 @@ func (j *newJob) implyDelay(ctx context.Context) (err error) {
 // inferred.
 func (j *newJob) inferTimeColumn(ctx context.Context, s tidemill.Spec) (string, error) {
 	for _, u := range s.Choice.Columns {
-		if !autospec.HoldsTimes(u) {
+		if !autospec.MayBeEventTime(u) {
 			continue
 		}
 		s.Time.Column = u.Name
@@ -107,9 +107,9 @@ func (j *newJob) topicColumn(name string) string {
 	return f.Name
 }
 
-// rules returns the edition of the learning rules (Spec.Rules) that the job will have. A job that inherits the features
+// effectiveEdition returns the edition of the learning rules (Spec.Rules) that the job will have. A job that inherits the features
 // of a snapshot without edition.StableFeatures keeps that snapshot's edition, even if its file names another.
-func (j *newJob) rules() int {
+func (j *newJob) effectiveEdition() int {
 	if j.origin != nil && j.doc.Open() && !edition.StableFeatures.In(j.origin.Spec.Rules) {
 		return j.origin.Spec.Rules
 	}
@@ -122,9 +122,9 @@ func (svc *Service) specYAML(ctx context.Context, s *tidemill.Spec) ([]byte, err
 	if !s.HasLabel() || !s.Label.Delay.IsZero() || !edition.LabelDelay.In(s.Rules) {
 		return spec.Write(s), nil
 	}
-	implied, err := svc.topicDelay(ctx, &s.Stream)
+	implied, err := svc.labelDelayOfTopic(ctx, &s.Stream)
 	if implied.delay.IsZero() {
 		return spec.Write(s), err
 	}
-	return spec.WriteZeroDelay(s), err
+	return spec.WriteWithZeroLabelDelay(s), err
 }

@@ -8,20 +8,20 @@ import (
 	"github.com/tidemill/tidemill/internal/updates"
 )
 
-// inferUpdates sets the key updates if a later record brings a row's label, unless the job file sets it.
-func (j *newJob) inferUpdates(ctx context.Context) error {
+// inferLabelUpdates sets the key updates if a later record brings a row's label, unless the job file sets it.
+func (j *newJob) inferLabelUpdates(ctx context.Context) error {
 	s := j.doc.Spec
-	if !edition.UpdatedRows.In(j.rules()) || j.doc.SetsKey("updates") || !s.Remembers() && !j.doc.Open() {
+	if !edition.UpdatedRows.In(j.effectiveEdition()) || j.doc.SetsKey("updates") || !s.Remembers() && !j.doc.Open() {
 		return nil
 	}
-	u, note, err := updates.Infer(s, j.info.Schema, updates.OfTopic(ctx, j.topic, j.info))
+	u, note, err := updates.InferSettings(s, j.info.Schema, updates.TopicSampler(ctx, j.topic, j.info))
 	j.updatesNote = note
 	j.doc.Change(func(s *tidemill.Spec) { s.Updates = u })
 	return err
 }
 
-// confirmUpdates reports the inferred updates settings, or removes them if the job has got no windows.
-func (j *newJob) confirmUpdates(context.Context) error {
+// reportOrDropLabelUpdates reports the inferred updates settings, or removes them if the job has got no windows.
+func (j *newJob) reportOrDropLabelUpdates(context.Context) error {
 	switch s := j.doc.Spec; {
 	case j.doc.SetsKey("updates"):
 	case s.Remembers() && (s.Time.Column != "" || s.Updates.ID == nil):

@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// readFiles loads the model files that the job's SCORE columns use, so that its spec can be compiled.
-func (j *newJob) readFiles(ctx context.Context) error {
+// loadScoreModelFiles loads the model files that the job's SCORE columns use, so that its spec can be compiled.
+func (j *newJob) loadScoreModelFiles(ctx context.Context) error {
 	svc, doc := j.svc, j.doc
 	names := expr.ScoredFileNames(doc.Spec)
 	place := doc.PositionOf("columns")
@@ -23,7 +23,7 @@ func (j *newJob) readFiles(ctx context.Context) error {
 		if sum == "" {
 			return &tidemill.InputError{Place: place, What: "the model file " + name + " was not sent along", Remedy: "submit with a client that supports SCORE"}
 		}
-		data, err := svc.modelFile(ctx, sum, place)
+		data, err := svc.loadUploadedModelFile(ctx, sum, place)
 		if err != nil {
 			return err
 		}
@@ -32,9 +32,9 @@ func (j *newJob) readFiles(ctx context.Context) error {
 	return nil
 }
 
-// modelFile reads a previously uploaded model file of another library, and loads it into this process. place is the
+// loadUploadedModelFile reads a previously uploaded model file of another library, and loads it into this process. place is the
 // location that errors refer to.
-func (svc *Service) modelFile(ctx context.Context, sum string, place tidemill.Place) ([]byte, error) {
+func (svc *Service) loadUploadedModelFile(ctx context.Context, sum string, place tidemill.Place) ([]byte, error) {
 	svc.uploads.ProtectGraph(sum)
 	data, err := snapshot.ReadGraph(ctx, svc.cfg.Bucket, sum)
 	if errors.Is(err, tidemill.ErrNotFound) {
@@ -46,8 +46,8 @@ func (svc *Service) modelFile(ctx context.Context, sum string, place tidemill.Pl
 	return data, err
 }
 
-// setModelFiles stores in s the checksums of the submitted model files that its columns use.
-func setModelFiles(s *tidemill.Spec, files map[string]string) {
+// setModelFileChecksums stores in s the checksums of the submitted model files that its columns use.
+func setModelFileChecksums(s *tidemill.Spec, files map[string]string) {
 	s.Files = nil
 	for _, name := range expr.ScoredFileNames(s) {
 		if sum := files[name]; sum != "" {

@@ -26,7 +26,7 @@ import (
 type Pipes interface {
 	// Submit validates a statement and starts the pipe. It returns the pipe's status and notes for the user. The
 	// callback free must return an error if the pipe's name is taken.
-	Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error)
+	Submit(ctx context.Context, o *wire.StartPipeRequest, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error)
 	List(ctx context.Context) ([]wire.PipeStatus, error)
 	// Get returns a pipe's status. Like the other methods, it returns tidemill.ErrNotFound if the pipe does not exist.
 	Get(ctx context.Context, name string) (wire.PipeStatus, error)
@@ -76,16 +76,16 @@ func (svc *Service) listPipes(ctx context.Context) ([]wire.PipeStatus, error) {
 	return svc.cfg.Pipes.List(ctx)
 }
 
-// followEvents makes replicas compute the job's windows from the events before their label join, if pipes fill the
+// setWindowSourceBeforeJoin makes replicas compute the job's windows from the events before their label join, if pipes fill the
 // job's topic. Rows reach that topic only when their labels are settled, possibly days later.
-func (j *newJob) followEvents(ctx context.Context) error {
+func (j *newJob) setWindowSourceBeforeJoin(ctx context.Context) error {
 	s := j.doc.Spec
 	if !s.Remembers() {
 		return nil
 	}
 	steps, notes, err := j.svc.pipesForWindows(ctx, s, j.info.Schema)
 	if err != nil {
-		return withPlace(j.doc, "columns", err)
+		return withSpecLocation(j.doc, "columns", err)
 	}
 	j.out.Notes = append(j.out.Notes, notes...)
 	if len(steps) == 0 {
@@ -97,7 +97,7 @@ func (j *newJob) followEvents(ctx context.Context) error {
 	}
 	// The programs of earlier editions refuse a record that lists pipes, so replicas look them up. Such programs can
 	// follow the input of a join that copies its rows.
-	topic, err := j.svc.eventTopic(ctx, s.Stream.Topic)
+	topic, err := j.svc.labelJoinInputTopic(ctx, s.Stream.Topic)
 	if s.Stream.Follow == "" && topic == steps[0].Topic && steps[0].Kafka == nil {
 		j.doc.Change(func(s *tidemill.Spec) { s.Stream.Follow = topic })
 	}
@@ -111,12 +111,12 @@ func (svc *Service) pipesForWindows(ctx context.Context, s *tidemill.Spec, schem
 	if err != nil {
 		return nil, nil, err
 	}
-	steps, err = route.Find(s, schema, pipes)
-	if err = cmp.Or(err, route.CheckLabel(s, pipes)); err != nil {
+	steps, err = route.FindPipes(s, schema, pipes)
+	if err = cmp.Or(err, route.CheckNoLabelLeak(s, pipes)); err != nil {
 		if edition.FollowedPipes.In(s.Rules) {
 			return nil, nil, err
 		}
-		notes = append(notes, "requests will get other windows than training: "+errtext.WithoutKind(err.Error()))
+		notes = append(notes, "requests will get other windows than training: "+errtext.StripErrorKinds(err.Error()))
 	}
 	if len(steps) > 0 && s.Stream.Follow == "" {
 		notes = append(notes, fmt.Sprintf("rows reach topic %s only once their labels are final, so replicas follow topic %s to keep the windowed aggregates current (stream.follow)", s.Stream.Topic, steps[0].Topic))
@@ -124,8 +124,8 @@ func (svc *Service) pipesForWindows(ctx context.Context, s *tidemill.Spec, schem
 	return steps, notes, nil
 }
 
-// eventTopic returns the input topic of the label join that fills the topic settled, or "" if no label join fills it.
-func (svc *Service) eventTopic(ctx context.Context, settled string) (string, error) {
+// labelJoinInputTopic returns the input topic of the label join that fills the topic settled, or "" if no label join fills it.
+func (svc *Service) labelJoinInputTopic(ctx context.Context, settled string) (string, error) {
 	pipes, err := svc.listPipes(ctx)
 	for i := range pipes {
 		if p := &pipes[i]; p.Into == settled && p.Settles {
@@ -145,7 +145,7 @@ func (svc *Service) submitPipe(ctx context.Context, s *Submission) (SubmitStatus
 	}
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
-	st, notes, err := svc.cfg.Pipes.Submit(ctx, &wire.PipeOrder{SQL: s.YAML, File: s.File, UntilEnd: s.UntilEnd}, func(ctx context.Context, name string) error {
+	st, notes, err := svc.cfg.Pipes.Submit(ctx, &wire.StartPipeRequest{SQL: s.YAML, File: s.File, UntilEnd: s.UntilEnd}, func(ctx context.Context, name string) error {
 		a, err := jobrecord.Read(ctx, svc.cfg.Records, name)
 		if errors.Is(err, tidemill.ErrNotFound) {
 			return nil
@@ -184,9 +184,9 @@ func withPipes(jobs []Status, around clusterFacts) []Status {
 	return jobs
 }
 
-// controlPipe sets the state of a pipe, for example to paused, and returns its new status. The result done is false if
+// setPipeState sets the state of a pipe, for example to paused, and returns its new status. The result done is false if
 // there is no pipe of this name.
-func (svc *Service) controlPipe(ctx context.Context, name, state, reason string) (st Status, done bool, err error) {
+func (svc *Service) setPipeState(ctx context.Context, name, state, reason string) (st Status, done bool, err error) {
 	if _, err := svc.pipeStatus(ctx, name); errors.Is(err, tidemill.ErrNotFound) {
 		return st, false, nil
 	} else if err != nil {
@@ -199,10 +199,10 @@ func (svc *Service) controlPipe(ctx context.Context, name, state, reason string)
 	return statusOfPipe(&now), true, err
 }
 
-// stopOwnPipe cancels the pipe that a job's statement has created to join its labels, and returns a note for the user.
+// cancelJobLabelJoin cancels the pipe that a job's statement has created to join its labels, and returns a note for the user.
 // The pipe keeps running if something else needs its rows. With dry, nothing is cancelled.
-func (svc *Service) stopOwnPipe(ctx context.Context, job string, dry bool) (string, error) {
-	a, err := svc.record(ctx, job)
+func (svc *Service) cancelJobLabelJoin(ctx context.Context, job string, dry bool) (string, error) {
+	a, err := svc.readJobRecord(ctx, job)
 	if err != nil {
 		return "", err
 	}
@@ -236,7 +236,7 @@ func (svc *Service) describeTopicUser(ctx context.Context, a *tidemill.Assignmen
 			return "pipe " + p.Name + " reads its rows", nil
 		}
 	}
-	all, err := jobrecord.All(ctx, svc.cfg.Records)
+	all, err := jobrecord.ReadAll(ctx, svc.cfg.Records)
 	if err != nil {
 		return "", err
 	}
@@ -246,7 +246,7 @@ func (svc *Service) describeTopicUser(ctx context.Context, a *tidemill.Assignmen
 		}
 	}
 	champion, err := registry.Serving(ctx, svc.cfg.Bucket, a.Spec.Model)
-	if champion != nil && readsLabel(&a.Spec) {
+	if champion != nil && hasWindowOverLabel(&a.Spec) {
 		return "model " + a.Spec.Model + " still serves, and reads earlier labels from its rows", nil
 	}
 	return "", err
@@ -263,8 +263,8 @@ func (svc *Service) deletePipe(ctx context.Context, name string, dry bool) (Dele
 		return d, err
 	}
 	for _, n := range names {
-		if err := svc.cfg.Bucket.Delete(ctx, n); err != nil && !errors.Is(snapshot.StoreError("delete", n, err), tidemill.ErrNotFound) {
-			return d, snapshot.StoreError("delete", n, err)
+		if err := svc.cfg.Bucket.Delete(ctx, n); err != nil && !errors.Is(snapshot.WrapStoreError("delete", n, err), tidemill.ErrNotFound) {
+			return d, snapshot.WrapStoreError("delete", n, err)
 		}
 	}
 	d.Deleted = true

@@ -35,7 +35,7 @@ type clusterFacts struct {
 	pipes    []wire.PipeStatus
 	pipesErr error
 	members  []wire.Lease
-	mixed    string // the result of jobrecord.MixedReleases
+	mixed    string // the result of jobrecord.DescribeMixedReleases
 	err      error  // the error that kept some facts from being read
 }
 
@@ -57,15 +57,15 @@ type problemList struct {
 // problemsOf returns the problems of a job or pipe, the most severe first.
 func problemsOf(st *Status, f *problemInputs) []wire.Problem {
 	l := &problemList{st: st, problemInputs: f}
-	l.ofState()
+	l.addStateProblems()
 	if !tidemill.JobOver(st.State) {
-		l.ofTraining()
+		l.addTrainingProblems()
 	}
 	if st.Pipe == nil {
-		l.ofJudge()
-		l.ofChampion()
+		l.addJudgeProblems()
+		l.addChampionProblems()
 	}
-	l.ofNotices()
+	l.addNoticeProblems()
 	order := []string{wire.SeverityError, wire.SeverityWarning, wire.SeverityNotice}
 	slices.SortStableFunc(l.all, func(a, b wire.Problem) int { return slices.Index(order, a.Severity) - slices.Index(order, b.Severity) })
 	return l.all
@@ -74,7 +74,7 @@ func problemsOf(st *Status, f *problemInputs) []wire.Problem {
 // add adds a problem, unless what is empty.
 func (l *problemList) add(severity, kind, title, what, remedy string) {
 	if what != "" {
-		l.all = append(l.all, wire.Problem{Kind: kind, Severity: severity, Title: title, What: errtext.WithoutKind(what), Remedy: remedy})
+		l.all = append(l.all, wire.Problem{Kind: kind, Severity: severity, Title: title, What: errtext.StripErrorKinds(what), Remedy: remedy})
 	}
 }
 
@@ -83,10 +83,10 @@ func prefixIfNotEmpty(prefix, text string) string {
 	if text == "" {
 		return ""
 	}
-	return prefix + errtext.WithoutKind(text)
+	return prefix + errtext.StripErrorKinds(text)
 }
 
-func (l *problemList) ofState() {
+func (l *problemList) addStateProblems() {
 	st, subject := l.st, "training"
 	if st.Pipe != nil {
 		subject = "the pipe"
@@ -121,7 +121,7 @@ func (l *problemList) ofState() {
 	}
 }
 
-func (l *problemList) ofTraining() {
+func (l *problemList) addTrainingProblems() {
 	st := l.st
 	l.add(wire.SeverityError, wire.ProblemWaits, "Waiting", prefixIfNotEmpty("the job waits for ", cmp.Or(st.Waits, l.server)),
 		"Start such a node, or check its log for errors. To list the nodes: tidemill nodes")
@@ -132,7 +132,7 @@ func (l *problemList) ofTraining() {
 		l.add(wire.SeverityError, wire.ProblemTopic, "Topic unreadable", prefixIfNotEmpty("topic "+st.Topic+" cannot be read: ", l.topic.Error()),
 			"Check the node or the brokers that hold it.")
 	}
-	for _, p := range stoppedPipes(st.Topic, l.pipes) {
+	for _, p := range stoppedUpstreamPipes(st.Topic, l.pipes) {
 		state := p.State
 		if state == tidemill.JobRunning {
 			state = "stalled"
@@ -152,9 +152,9 @@ func (l *problemList) ofTraining() {
 	l.add(wire.SeverityNotice, wire.ProblemReleases, "Mixed releases", l.mixed, "Finish the upgrade: restart the older nodes with the newer program.")
 }
 
-// stoppedPipes returns the pipes that should fill a topic, directly or through other pipes, and do not. A cancelled pipe
+// stoppedUpstreamPipes returns the pipes that should fill a topic, directly or through other pipes, and do not. A cancelled pipe
 // counts only if no other pipe fills its topic.
-func stoppedPipes(topic string, pipes []wire.PipeStatus) (stopped []*wire.PipeStatus) {
+func stoppedUpstreamPipes(topic string, pipes []wire.PipeStatus) (stopped []*wire.PipeStatus) {
 	for topics, i := []string{topic}, 0; i < len(topics); i++ {
 		filled := slices.ContainsFunc(pipes, func(p wire.PipeStatus) bool { return p.Into == topics[i] && p.State != tidemill.JobCancelled })
 		for k := range pipes {
@@ -175,7 +175,7 @@ func stoppedPipes(topic string, pipes []wire.PipeStatus) (stopped []*wire.PipeSt
 	return stopped
 }
 
-func (l *problemList) ofJudge() {
+func (l *problemList) addJudgeProblems() {
 	l.add(wire.SeverityError, wire.ProblemJudge, "Not judged", cmp.Or(prefixIfNotEmpty("versions cannot be judged: ", l.judging.Trouble), l.unjudged),
 		"The serving version stays. The log of the leading trainer has the details.")
 	l.add(wire.SeverityNotice, wire.ProblemSkips, "Judge behind", l.judging.Behind, "Raise gate.every, or give the trainer more cores.")
@@ -185,10 +185,10 @@ func (l *problemList) ofJudge() {
 	}
 }
 
-// ofChampion adds the reasons why clients do not get the job's newest model.
-func (l *problemList) ofChampion() {
+// addChampionProblems adds the reasons why clients do not get the job's newest model.
+func (l *problemList) addChampionProblems() {
 	st, c, j := l.st, l.champion, &l.judging
-	trains, pinned := !tidemill.JobOver(st.State), c != nil && registry.ByHand(c)
+	trains, pinned := !tidemill.JobOver(st.State), c != nil && registry.IsOperatorChoice(c)
 	newest, versions := "tidemill promote "+st.Model+" --newest", "For the evidence: tidemill versions "+st.Model
 	if j.Stuck {
 		l.add(wire.SeverityWarning, wire.ProblemStuck, "Labels stuck", j.Watch, "Check the source of the labels. If they are right: "+newest)
@@ -197,7 +197,7 @@ func (l *problemList) ofChampion() {
 	case len(st.Constant) > 0:
 		what := "the constant baseline serves, because no version does better"
 		if c != nil {
-			what = baselineSentence(c, trains)
+			what = whyBaselineServes(c, trains)
 		}
 		l.add(wire.SeverityWarning, wire.ProblemBaseline, "Baseline serves", what, "To check the model's input columns: tidemill explain "+st.Model)
 	case st.Champion == 0 && !st.Judging && st.Trouble == "" && (st.State == tidemill.JobFinished || st.State == tidemill.JobFailed):
@@ -225,7 +225,7 @@ func (l *problemList) ofChampion() {
 	}
 }
 
-func (l *problemList) ofNotices() {
+func (l *problemList) addNoticeProblems() {
 	if n := l.st.Bad.Counts[tidemill.Unavailable]; n > 0 {
 		l.add(wire.SeverityNotice, wire.ProblemPlaceholders, "Placeholders",
 			fmt.Sprintf("%d change records were skipped, because they hold Debezium's placeholder for an unchanged value", n),

@@ -13,9 +13,9 @@ import (
 // holdTries is the number of attempts that a submit makes to retain the rows of a topic that keeps dropping them.
 const holdTries = 10
 
-// holdRows keeps the stream from dropping rows that the job has not trained. A topic with a retention limit may have dropped its oldest rows
-// since findBegin. A job that names no offsets and continues no other job then begins at the oldest row that is left.
-func (j *newJob) holdRows(ctx context.Context) error {
+// retainUntrainedRows keeps the stream from dropping rows that the job has not trained. A topic with a retention limit may have dropped its oldest rows
+// since findStartOffsets. A job that names no offsets and continues no other job then begins at the oldest row that is left.
+func (j *newJob) retainUntrainedRows(ctx context.Context) error {
 	// Retain already fails for rows that the stream is about to delete, while Info may still list them. So retry with
 	// back-off.
 	wait := retry.Backoff{First: 10 * time.Millisecond, Most: time.Second}
@@ -24,15 +24,15 @@ func (j *newJob) holdRows(ctx context.Context) error {
 		if !errors.Is(err, tidemill.ErrNotFound) || j.offsets || j.plan != nil || try == holdTries || !wait.Wait(ctx) {
 			return err
 		}
-		if err := j.skipDropped(ctx); err != nil {
+		if err := j.startAfterDroppedRows(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// skipDropped advances the job's start offsets past the rows that the topic has dropped. It also advances the job's end
+// startAfterDroppedRows advances the job's start offsets past the rows that the topic has dropped. It also advances the job's end
 // if that lies among these rows.
-func (j *newJob) skipDropped(ctx context.Context) error {
+func (j *newJob) startAfterDroppedRows(ctx context.Context) error {
 	now, err := j.topic.Info(ctx)
 	if err != nil {
 		return err

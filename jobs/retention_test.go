@@ -43,10 +43,10 @@ func TestRowsAreDroppedDuringASubmission(t *testing.T) {
 		topic := &shrinking{}
 		j := &newJob{doc: doc, topic: topic}
 		j.info, _ = topic.Info(t.Context())
-		if err := errors.Join(j.findBegin(t.Context()), j.writeRecord(t.Context())); err != nil {
+		if err := errors.Join(j.findStartOffsets(t.Context()), j.writeRecord(t.Context())); err != nil {
 			t.Fatal(err)
 		}
-		if err := j.holdRows(t.Context()); !errors.Is(err, want) {
+		if err := j.retainUntrainedRows(t.Context()); !errors.Is(err, want) {
 			t.Fatalf("%s: %v, want %v", begin, err, want)
 		}
 		at := tidemill.Cut{20}

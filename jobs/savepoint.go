@@ -21,7 +21,7 @@ type SavepointStatus struct {
 // "snapshot-N". For an ended job, it keeps the last snapshot.
 func (svc *Service) Savepoint(ctx context.Context, job, label, by, why string) (SavepointStatus, error) {
 	var out SavepointStatus
-	a, err := svc.record(ctx, job)
+	a, err := svc.readJobRecord(ctx, job)
 	if err != nil {
 		return out, err
 	}
@@ -33,7 +33,7 @@ func (svc *Service) Savepoint(ctx context.Context, job, label, by, why string) (
 			return out, err
 		}
 	}
-	if out.Status, err = svc.cutNow(ctx, job); err != nil {
+	if out.Status, err = svc.takeSnapshotAndWait(ctx, job); err != nil {
 		return out, err
 	}
 	if out.Trouble != "" {
@@ -48,9 +48,9 @@ func (svc *Service) Savepoint(ctx context.Context, job, label, by, why string) (
 	return out, err
 }
 
-// cutNow requests a snapshot and waits until a committed snapshot covers everything trained so far. It returns early if
+// takeSnapshotAndWait requests a snapshot and waits until a committed snapshot covers everything trained so far. It returns early if
 // the job ends or its newest snapshot is damaged.
-func (svc *Service) cutNow(ctx context.Context, job string) (Status, error) {
+func (svc *Service) takeSnapshotAndWait(ctx context.Context, job string) (Status, error) {
 	before, err := svc.Status(ctx, job)
 	if err != nil {
 		return before, err
@@ -83,7 +83,7 @@ func (svc *Service) cutNow(ctx context.Context, job string) (Status, error) {
 func (svc *Service) createSavepoint(ctx context.Context, a tidemill.Assignment, label, by, why string) (s snapshot.Savepoint, err error) {
 	err = svc.cfg.Leader.Between(ctx, a.Job, func(ctx context.Context) error {
 		var err error
-		s, err = svc.savepointOfNewest(ctx, a, label, by, why)
+		s, err = svc.createSavepointAtNewestSnapshot(ctx, a, label, by, why)
 		return err
 	})
 	if errors.Is(err, tidemill.ErrUnavailable) {
@@ -92,7 +92,7 @@ func (svc *Service) createSavepoint(ctx context.Context, a tidemill.Assignment, 
 	return s, err
 }
 
-func (svc *Service) savepointOfNewest(ctx context.Context, a tidemill.Assignment, label, by, why string) (snapshot.Savepoint, error) {
+func (svc *Service) createSavepointAtNewestSnapshot(ctx context.Context, a tidemill.Assignment, label, by, why string) (snapshot.Savepoint, error) {
 	chain, err := snapshot.ManifestChain(svc.cfg.Bucket, a.Job)
 	if err != nil {
 		return snapshot.Savepoint{}, err
@@ -139,7 +139,7 @@ func (svc *Service) savepointOfNewest(ctx context.Context, a tidemill.Assignment
 func (svc *Service) Savepoints(ctx context.Context, job string) ([]snapshot.Savepoint, error) {
 	all, err := snapshot.ListSavepoints(ctx, svc.cfg.Bucket, job)
 	if err == nil && len(all) == 0 { // an unknown job name is an error, not an empty list
-		_, err = svc.record(ctx, job)
+		_, err = svc.readJobRecord(ctx, job)
 	}
 	return all, err
 }

@@ -18,14 +18,14 @@ import (
 
 // This file finds the offsets at which a job starts reading, and the offsets from which an imported model is evaluated.
 
-// needsTime reports whether the spec has a setting that depends on event time, not counting windowed aggregates.
-func needsTime(s *tidemill.Spec) bool {
+// needsEventTime reports whether the spec has a setting that depends on event time, not counting windowed aggregates.
+func needsEventTime(s *tidemill.Spec) bool {
 	return s.Label.Delay.Time > 0 || s.Stream.FromEventTime != "" || s.Dedup.Column != ""
 }
 
-// findBegin finds the offsets at which the job starts reading. A warm start that continues its snapshot's stream uses
+// findStartOffsets finds the offsets at which the job starts reading. A warm start that continues its snapshot's stream uses
 // the snapshot's offsets instead.
-func (j *newJob) findBegin(ctx context.Context) error {
+func (j *newJob) findStartOffsets(ctx context.Context) error {
 	s := &j.doc.Spec.Stream
 	j.offsets = len(s.Offsets) > 0
 	cut, err := source.Begin(ctx, j.topic, j.info, s, j.doc.PositionOf)
@@ -52,9 +52,9 @@ func (j *newJob) findBegin(ctx context.Context) error {
 	return nil
 }
 
-// unseenCut returns the offsets from which an imported model is evaluated, and a note for the user that describes them.
+// importEvaluationStart returns the offsets from which an imported model is evaluated, and a note for the user that describes them.
 // The argument from is Import.UnseenFrom, the time at which the model's training data ends.
-func unseenCut(ctx context.Context, from string, s tidemill.Spec, topic source.Topic, info source.Info) (tidemill.Cut, string, error) {
+func importEvaluationStart(ctx context.Context, from string, s tidemill.Spec, topic source.Topic, info source.Info) (tidemill.Cut, string, error) {
 	if from == "" {
 		return info.Next.Clone(), "", nil
 	}

@@ -93,7 +93,7 @@ type Status struct {
 	// Notices are warnings that the newest rows differ from the job's expectations, or that the model is not learning.
 	Notices []wire.Notice `json:"notices,omitempty"`
 	// Windows compares the windowed aggregates of training with those of requests. It is nil until there are enough rows.
-	Windows *wire.WindowCheck `json:"windows,omitempty"`
+	Windows *wire.WindowSkewCheck `json:"windows,omitempty"`
 	// Blocked lists the nodes that cannot reach each other, and therefore do not share the job's work.
 	Blocked []wire.BlockedConnection `json:"blocked,omitempty"`
 	// Waits describes why the job cannot proceed: a role has no node, or a response is several seconds overdue.
@@ -175,7 +175,7 @@ func (svc *Service) cachedRecord(s *jobrecord.RawRecord) (tidemill.Assignment, e
 
 // Status returns a job's status. Damage to its newest snapshot is reported in Trouble, not as an error.
 func (svc *Service) Status(ctx context.Context, job string) (Status, error) {
-	a, err := svc.record(ctx, job)
+	a, err := svc.readJobRecord(ctx, job)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		if p, perr := svc.pipeStatus(ctx, job); !errors.Is(perr, tidemill.ErrNotFound) {
 			st := statusOfPipe(&p)
@@ -197,12 +197,12 @@ func (svc *Service) readClusterFacts(ctx context.Context, judges error) clusterF
 	if svc.cfg.Sessions == nil {
 		return s
 	}
-	s.members, err = jobrecord.Leases(ctx, svc.cfg.Sessions)
+	s.members, err = jobrecord.SessionLeases(ctx, svc.cfg.Sessions)
 	var sessions []wire.Session
 	for _, l := range s.members {
 		sessions = append(sessions, l.Session)
 	}
-	s.mixed, s.err = jobrecord.MixedReleases(sessions), cmp.Or(s.err, err)
+	s.mixed, s.err = jobrecord.DescribeMixedReleases(sessions), cmp.Or(s.err, err)
 	return s
 }
 
@@ -247,7 +247,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	if quick && judging != nil {
 		record = judging.Record
 	}
-	c, err := registry.ServingFrom(ctx, svc.cfg.Bucket, a.Spec.Model, record)
+	c, err := registry.CurrentChampionFrom(ctx, svc.cfg.Bucket, a.Spec.Model, record)
 	if err != nil {
 		return st, err
 	}
@@ -274,12 +274,12 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	if st.Served != nil { // earlier releases did not store this field
 		st.Served.Regression = st.Regression
 	}
-	if (a.State == tidemill.JobRunning || a.State == tidemill.JobPaused) && !svc.addTraining(ctx, &st, a, f) {
-		if now, err := svc.record(ctx, job); err == nil && now.State != a.State {
+	if (a.State == tidemill.JobRunning || a.State == tidemill.JobPaused) && !svc.addTrainingProgress(ctx, &st, a, f) {
+		if now, err := svc.readJobRecord(ctx, job); err == nil && now.State != a.State {
 			return svc.Status(ctx, job) // the job has ended in the meantime, so the snapshot read above may not be its last
 		}
 	}
-	svc.badStatus(ctx, &st, a, live)
+	svc.fillBadRowStatus(ctx, &st, a, live)
 	st.Gradients = svc.describeGradientDevice(ctx, a)
 	if live != nil {
 		st.Notices, st.Lag, st.Waits, st.Blocked = live.Notices, live.Lag, live.Waits, live.Blocked
@@ -288,10 +288,10 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 			st.ShardLoads, st.PSLoads = live.Shards, psLoads(live.Shards)
 		}
 	}
-	inputs := svc.checkInputs(ctx, a, judging, quick)
-	st.Windows, st.Notices = inputs.Windows, append(withDrift(st.Notices, drift), inputs.Notices...)
+	inputs := svc.checkInputSkew(ctx, a, judging, quick)
+	st.Windows, st.Notices = inputs.Windows, append(withDriftNotices(st.Notices, drift), inputs.Notices...)
 	if st.State == tidemill.JobRunning && st.Examples == 0 && len(st.Bad.Counts) > 0 {
-		st.Notices = append(slices.Clone(st.Notices), wire.Notice{Kind: wire.NoticeUnusable, What: progress.NoUsableRow(&a.Spec, st.Bad.Counts)})
+		st.Notices = append(slices.Clone(st.Notices), wire.Notice{Kind: wire.NoticeUnusable, What: progress.ExplainNoUsableRows(&a.Spec, st.Bad.Counts)})
 	}
 	if st.Validation == nil && newest != nil {
 		if m == nil {
@@ -305,14 +305,14 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		}
 	}
 	if st.Validation != nil {
-		st.Progress = st.Validation.Total()
-		st.Recent = st.Validation.Recent(progress.RecentExamples)
+		st.Progress = st.Validation.TotalReport()
+		st.Recent = st.Validation.RecentReport(progress.RecentExamples)
 		if why := progress.ModelWarning(&a.Spec, st.Recent, st.Bad.Counts); why != "" {
 			st.Notices = append(slices.Clone(st.Notices), wire.Notice{Kind: wire.NoticeLoss, What: why})
 		}
 	}
 	if !a.Spec.HasLabel() {
-		st.addAlerts(&a.Spec)
+		st.addAnomalyAlerts(&a.Spec)
 	}
 	st.Problems = problemsOf(&st, f)
 	return st, nil
@@ -321,16 +321,16 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 // serverTimeout limits the wait for a parameter server's status.
 const serverTimeout = 3 * time.Second
 
-// addTraining adds the counts of a job's parameter servers and its backlog to st, and reports whether the servers have
+// addTrainingProgress adds the counts of a job's parameter servers and its backlog to st, and reports whether the servers have
 // answered. If not, the backlog is counted from the last snapshot.
-func (svc *Service) addTraining(ctx context.Context, st *Status, a *tidemill.Assignment, f *problemInputs) bool {
+func (svc *Service) addTrainingProgress(ctx context.Context, st *Status, a *tidemill.Assignment, f *problemInputs) bool {
 	behind := func(cut tidemill.Cut) {
 		st.Behind = source.TrainingBacklog(ctx, a, cut, func(ctx context.Context, topic string) (info source.Info, err error) {
-			info, f.topic = source.InfoOf(ctx, svc.cfg.Source, a, topic)
+			info, f.topic = source.JobTopicInfo(ctx, svc.cfg.Source, a, topic)
 			return info, f.topic
 		})
 	}
-	s, ok := svc.askHome(ctx, a, f)
+	s, ok := svc.homeShardServerStatus(ctx, a, f)
 	if !ok {
 		behind(a.Cut.Max(st.Cut))
 		return false
@@ -338,7 +338,7 @@ func (svc *Service) addTraining(ctx context.Context, st *Status, a *tidemill.Ass
 	// Read the leader's state after the parameter server has responded. The leader can then convert every position in
 	// that response from the merged log to partition offsets.
 	now, _ := svc.cfg.Leader.Live(a.Job)
-	if cut := now.Trained(a, &s); cut != nil {
+	if cut := now.TrainedCut(a, &s); cut != nil {
 		behind(cut)
 	}
 	st.Examples, st.Bounds = s.Examples, bound.RateLimitsOf(a, now, s.Cut, st.Behind)
@@ -354,8 +354,8 @@ func (svc *Service) addTraining(ctx context.Context, st *Status, a *tidemill.Ass
 	return true
 }
 
-// askHome returns the status of the server that holds a job's home shard, and whether it has the job's current state.
-func (svc *Service) askHome(ctx context.Context, a *tidemill.Assignment, f *problemInputs) (s wire.Status, ok bool) {
+// homeShardServerStatus returns the status of the server that holds a job's home shard, and whether it has the job's current state.
+func (svc *Service) homeShardServerStatus(ctx context.Context, a *tidemill.Assignment, f *problemInputs) (s wire.Status, ok bool) {
 	if len(a.Shards) == 0 {
 		return s, false
 	}
@@ -396,7 +396,7 @@ func partitionAndLaneStatus(a *tidemill.Assignment) (partitions, lanes []string)
 // snapshot according to the leader. If its manifest is intact, the manifest is not decoded, and the result m is nil.
 func newestSnapshot(ctx context.Context, chain *snapshot.Chain, lineage string, known *wire.SnapshotSummary) (s *wire.SnapshotSummary, m *snapshot.Manifest, err error) {
 	if known != nil && known.Lineage == lineage {
-		if record, err := chain.Read(ctx, known.Number); err == nil && snapshot.CheckSeal(record) == nil {
+		if record, err := chain.Read(ctx, known.Number); err == nil && snapshot.VerifyRecordChecksum(record) == nil {
 			return known, nil, nil
 		}
 		chain.MarkSeen(known.Number) // so that snapshot.LatestRecordNumber reports the manifest if it is missing
@@ -405,13 +405,13 @@ func newestSnapshot(ctx context.Context, chain *snapshot.Chain, lineage string, 
 	if _, m, err = snapshot.LatestRecordNumber(ctx, chain); m == nil || m.Lineage != lineage {
 		return nil, nil, err
 	}
-	return wire.Summarize(m), m, nil
+	return wire.SummarizeManifest(m), m, nil
 }
 
 // readValidation reads the progressive validation that a snapshot holds.
 func readValidation(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (*progress.State, error) {
 	v := m.Spec.Shards
-	sink := &auxSink{}
+	sink := &snapshotProgressSink{}
 	home := tidemill.HomeShard(v)
 	if err := snapshot.ReadParts(ctx, b, m.Parts, m.Layout, func(s int) bool { return s == home }, sink); err != nil {
 		return nil, err
@@ -419,12 +419,12 @@ func readValidation(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (
 	return sink.progress, nil
 }
 
-type auxSink struct{ progress *progress.State }
+type snapshotProgressSink struct{ progress *progress.State }
 
-func (*auxSink) Rows(int, int, []uint64, []float32) error { return nil }
-func (*auxSink) Block(int, snapshot.Block) error          { return nil }
+func (*snapshotProgressSink) Rows(int, int, []uint64, []float32) error { return nil }
+func (*snapshotProgressSink) Block(int, snapshot.Block) error          { return nil }
 
-func (s *auxSink) Aux(_ int, name string, data []byte) (err error) {
+func (s *snapshotProgressSink) Aux(_ int, name string, data []byte) (err error) {
 	if name == snapshot.AuxProgress {
 		s.progress, err = progress.Load(data)
 	}

@@ -27,9 +27,9 @@ type BadStatus struct {
 	Trouble string `json:"trouble,omitempty"`
 }
 
-// badStatus fills in st.Bad, except for the counts. If the stream is unreachable, it reports that in Trouble instead of
+// fillBadRowStatus fills in st.Bad, except for the counts. If the stream is unreachable, it reports that in Trouble instead of
 // failing.
-func (svc *Service) badStatus(ctx context.Context, st *Status, a *tidemill.Assignment, live *wire.JobLive) {
+func (svc *Service) fillBadRowStatus(ctx context.Context, st *Status, a *tidemill.Assignment, live *wire.LiveJobStatus) {
 	b := &st.Bad
 	b.Max, b.Accepted = a.Spec.Train.MaxBadRows, a.Pardon.Bad
 	if !a.Pardon.MaxBadRows.IsZero() {
@@ -41,7 +41,7 @@ func (svc *Service) badStatus(ctx context.Context, st *Status, a *tidemill.Assig
 	if st.BadRows == 0 {
 		return
 	}
-	info, err := svc.lettersInfo(ctx, a.Job)
+	info, err := svc.deadLetterTopicInfo(ctx, a.Job)
 	switch {
 	case err == nil:
 		b.Topic, b.Letters = info.Name, info.Next.Rows()
@@ -50,8 +50,8 @@ func (svc *Service) badStatus(ctx context.Context, st *Status, a *tidemill.Assig
 	}
 }
 
-// lettersInfo describes a job's dead-letter topic. It returns tidemill.ErrNotFound if the topic does not exist yet.
-func (svc *Service) lettersInfo(ctx context.Context, job string) (source.Info, error) {
+// deadLetterTopicInfo describes a job's dead-letter topic. It returns tidemill.ErrNotFound if the topic does not exist yet.
+func (svc *Service) deadLetterTopicInfo(ctx context.Context, job string) (source.Info, error) {
 	topic, err := svc.cfg.Source.Open(ctx, deadletter.TopicName(job))
 	if err != nil {
 		return source.Info{}, err

@@ -20,7 +20,7 @@ func (svc *Service) gateSummary(ctx context.Context, model string, serves *tidem
 	switch {
 	case serves == nil:
 	case len(serves.Constant) > 0:
-		out = append(out, baselineSentence(serves, trains))
+		out = append(out, whyBaselineServes(serves, trains))
 	case serves.Provisional:
 		out = append(out, fmt.Sprintf("version %d serves provisionally: proof needs more rows", serves.Version))
 	}
@@ -36,8 +36,8 @@ func (svc *Service) gateSummary(ctx context.Context, model string, serves *tidem
 	return append(out, svc.whyNotServing(ctx, model, serves)...)
 }
 
-// withDrift adds the judge's drift notices to notices, except for columns that already have a notice.
-func withDrift(notices, drift []wire.Notice) []wire.Notice {
+// withDriftNotices adds the judge's drift notices to notices, except for columns that already have a notice.
+func withDriftNotices(notices, drift []wire.Notice) []wire.Notice {
 	out := slices.Clone(notices)
 	for _, d := range drift {
 		if !slices.ContainsFunc(notices, func(n wire.Notice) bool { return n.Column == d.Column && d.Column != "" }) {
@@ -75,8 +75,8 @@ func (svc *Service) whyNotServing(ctx context.Context, model string, serves *tid
 	return nil
 }
 
-// baselineSentence says why the constant baseline serves.
-func baselineSentence(serves *tidemill.Champion, trains bool) string {
+// whyBaselineServes says why the constant baseline serves.
+func whyBaselineServes(serves *tidemill.Champion, trains bool) string {
 	remedy := ""
 	if !trains {
 		remedy = "; no job trains it any more: submit it again to learn from newer rows"
@@ -99,7 +99,7 @@ func (svc *Service) describeOverdueVersion(ctx context.Context, a *tidemill.Assi
 		if _, err := registry.ReadDecision(ctx, b, model, n); !errors.Is(err, tidemill.ErrNotFound) {
 			continue
 		}
-		v, err := registry.ReadVersionRecord(ctx, b, model, n)
+		v, err := registry.ReadVersionMetadata(ctx, b, model, n)
 		if err != nil || v.Lineage != a.Lineage {
 			continue
 		}

@@ -87,36 +87,36 @@ func completionContext(ctx context.Context) (context.Context, context.CancelFunc
 func (j *newJob) validate(ctx context.Context) error {
 	j.writtenLabel = j.doc.Spec.Label
 	return runSteps(ctx,
-		j.lowerRules,
-		j.readOrigin,
-		j.inheritRules,
-		j.findHost,
-		j.completeKafka,
+		j.lowerEditionForCluster,
+		j.readWarmStartOrigin,
+		j.inheritSnapshotEdition,
+		j.findModelToCompeteWith,
+		j.inferKafkaColumns,
 		j.openTopic,
-		j.readFiles,
-		j.completeLabel,
-		j.implyDelay,
-		j.inferUpdates,
+		j.loadScoreModelFiles,
+		j.inferLabelTypeIfMissing,
+		j.setImpliedLabelDelay,
+		j.inferLabelUpdates,
 		j.chooseFeatures,
-		j.confirmUpdates,
-		j.followEvents,
-		j.measureVectors,
-		j.checkRules,
-		j.limitClasses,
+		j.reportOrDropLabelUpdates,
+		j.setWindowSourceBeforeJoin,
+		j.inferVectorLengths,
+		j.checkEditionSupported,
+		j.setDefaultMaxClasses,
 		j.compileSpec,
-		j.checkRival,
-		j.fitClasses,
+		j.checkRivalComparable,
+		j.capClassesForArchitecture,
 		j.setLanes,
-		j.markUnused,
-		j.findBegin,
+		j.markUnusedKafkaColumns,
+		j.findStartOffsets,
 		j.checkDuplicates,
-		j.findEvents,
+		j.findLabelJoinInput,
 		// Read the warm start's snapshot again. Feature inference can take long, and a snapshot without a savepoint may
 		// have been deleted meanwhile.
-		j.readOrigin,
+		j.readWarmStartOrigin,
 		j.planWarmStart,
-		j.readBack,
-		j.setPace,
+		j.checkTopicForWindows,
+		j.setTrainingDefaults,
 		j.chooseDevice,
 		j.writeRecord,
 		j.checkName,
@@ -125,14 +125,14 @@ func (j *newJob) validate(ctx context.Context) error {
 
 // start creates a job that passed validate. If that fails, it releases the rows that it retained for the job.
 func (j *newJob) start(ctx context.Context) error {
-	err := runSteps(ctx, j.holdRows, j.seedSnapshot)
+	err := runSteps(ctx, j.retainUntrainedRows, j.writeWarmStartSnapshot)
 	if err == nil && j.plan == nil { // once a warm start has committed its first snapshot, create the job even after a cancellation
 		err = ctx.Err()
 	}
 	ctx, stop := completionContext(ctx)
 	defer stop()
 	if err == nil {
-		err = runSteps(ctx, j.create, j.keepFiles)
+		err = runSteps(ctx, j.create, j.rewriteUploadedFiles)
 	}
 	if err != nil && j.svc.checkNameFree(ctx, j.a.Job) == nil { // a write that reported an error may still have created the job
 		if err := j.topic.Retain(ctx, j.a.Job, nil); err != nil {
@@ -165,7 +165,7 @@ type newJob struct {
 	hostLabel bool           // whether the job copies its label settings from the model that it competes with
 
 	oldest jobrecord.OldestRelease // the members that support the oldest edition of the rules
-	join   labelDelay              // label delay of the job's own pipe, which has not been created yet
+	join   impliedLabelDelay       // label delay of the job's own pipe, which has not been created yet
 
 	topic source.Topic // the job's topic; openTopic opens it unless it is already set
 	info  source.Info
@@ -197,7 +197,7 @@ func (j *newJob) openTopic(ctx context.Context) (err error) {
 	return err
 }
 
-func (j *newJob) readOrigin(ctx context.Context) (err error) {
+func (j *newJob) readWarmStartOrigin(ctx context.Context) (err error) {
 	if j.from.Name != "" {
 		j.origin, j.label, err = j.svc.warmStartManifest(ctx, j.from.Name, j.doc.Spec.Model)
 	}
@@ -211,13 +211,13 @@ func (j *newJob) compileSpec(ctx context.Context) (err error) {
 	if err := doc.Check(schema); err != nil {
 		return err
 	}
-	if j.graph, err = j.svc.fitGraph(ctx, doc, schema); err != nil {
+	if j.graph, err = j.svc.readAndCheckGraph(ctx, doc, schema); err != nil {
 		return err
 	}
 	if _, err := model.Driver(doc.Spec); err != nil {
 		return engineError(doc, err)
 	}
-	if err := j.svc.tryGraph(ctx, doc, schema, j.graph); err != nil {
+	if err := j.svc.testGraphInChildProcess(ctx, doc, schema, j.graph); err != nil {
 		return err
 	}
 	m, err := model.CompileFromStore(ctx, j.svc.cfg.Bucket, doc.Spec, schema, engine.Options{})
@@ -225,7 +225,7 @@ func (j *newJob) compileSpec(ctx context.Context) (err error) {
 		return err
 	}
 	j.shape = m.Plan.Shape()
-	if err := deadletter.CheckColumns(schema); err != nil {
+	if err := deadletter.CheckReservedColumns(schema); err != nil {
 		return &tidemill.InputError{Place: doc.PositionOf("stream.topic"), What: err.Error()}
 	}
 	if n := len(doc.Spec.Model); n > deadletter.MaxJobLength {
@@ -250,11 +250,11 @@ func (j *newJob) checkDuplicates(ctx context.Context) error {
 	return err
 }
 
-// findEvents sets stream.events to the input topic of the label join that writes the job's topic. It skips jobs that
+// findLabelJoinInput sets stream.events to the input topic of the label join that writes the job's topic. It skips jobs that
 // stop at the end of their topic.
-func (j *newJob) findEvents(ctx context.Context) (err error) {
+func (j *newJob) findLabelJoinInput(ctx context.Context) (err error) {
 	if s := j.doc.Spec; edition.EventTopic.In(s.Rules) && s.Stream.Kafka == nil && !s.Train.UntilEnd {
-		s.Stream.Events, err = j.svc.eventTopic(ctx, s.Stream.Topic)
+		s.Stream.Events, err = j.svc.labelJoinInputTopic(ctx, s.Stream.Topic)
 	}
 	return err
 }
@@ -265,44 +265,44 @@ func (j *newJob) planWarmStart(ctx context.Context) (err error) {
 	if j.origin == nil {
 		return nil
 	}
-	if j.plan, err = j.svc.planFrom(ctx, j.doc, j.info, j.origin, j.offsets); err != nil {
+	if j.plan, err = j.svc.planWarmStartFrom(ctx, j.doc, j.info, j.origin, j.offsets); err != nil {
 		return err
 	}
 	j.out.Carried = j.plan.Items
-	if err := checkLossAccepted(j.plan, j.from.Yes); err != nil {
+	if err := checkDroppedStateAccepted(j.plan, j.from.Yes); err != nil {
 		return err
 	}
 	j.doc.Spec.Stream.Offsets = j.plan.Begin()
 	return nil
 }
 
-// continuesStream reports whether a warm-started job reads the same stream as its snapshot, from the snapshot's
+// continuesSnapshotStream reports whether a warm-started job reads the same stream as its snapshot, from the snapshot's
 // position on.
-func (j *newJob) continuesStream() bool { return j.plan != nil && j.plan.SameStream() }
+func (j *newJob) continuesSnapshotStream() bool { return j.plan != nil && j.plan.SameStream() }
 
-func (j *newJob) readBack(ctx context.Context) error {
-	notes, err := prepareWindows(ctx, j.svc.cfg.Source, j.doc, j.topic, j.info, j.continuesStream())
+func (j *newJob) checkTopicForWindows(ctx context.Context) error {
+	notes, err := checkTopicSuitsWindows(ctx, j.svc.cfg.Source, j.doc, j.topic, j.info, j.continuesSnapshotStream())
 	j.out.Notes = append(j.out.Notes, notes...)
 	return err
 }
 
-// setPace sets the job's end, batch sizes and snapshot interval, unless the job file sets them.
-func (j *newJob) setPace(context.Context) error {
+// setTrainingDefaults sets the job's end, batch sizes and snapshot interval, unless the job file sets them.
+func (j *newJob) setTrainingDefaults(context.Context) error {
 	s := j.doc.Spec
 	if s.Train.UntilEnd && s.Train.End == nil {
 		s.Train.End = j.info.Next.Clone()
 	}
 	switch {
 	case j.plan == nil:
-	case j.continuesStream() && j.origin.Spec.Train.FirstBatch > 0:
+	case j.continuesSnapshotStream() && j.origin.Spec.Train.FirstBatch > 0:
 		s.Train.Begun = startOffsets(j.origin)
 	case !j.doc.SetsKey("train.first_batch"):
 		s.Train.FirstBatch = 0 // a warm-started model needs no small first batches, because it has already had them
 	}
-	if s.Architecture.Kind == tidemill.Auto && s.HasLabel() && !j.doc.SetsKey("train.batch") && !merged.InTimeOrder(s) {
-		spec.ShareBatch(&s.Train, len(j.info.Next))
+	if s.Architecture.Kind == tidemill.Auto && s.HasLabel() && !j.doc.SetsKey("train.batch") && !merged.UsesTimeOrder(s) {
+		spec.DivideBatchAmongPartitions(&s.Train, len(j.info.Next))
 	}
-	j.setBacklog()
+	j.recordInitialBacklog()
 	if s.Train.End != nil && !j.doc.SetsKey("train.snapshot") {
 		if n := shortJobSnapshotRows(s, s.Train.End.Rows()-tidemill.Cut(s.Stream.Offsets).Rows()); n > 0 {
 			s.Train.Snapshot.Time, s.Train.Snapshot.Rows = 0, n
@@ -327,7 +327,7 @@ func (j *newJob) writeRecord(ctx context.Context) error {
 	if s.Gate.Lined() {
 		j.a.Proofs = evaluationCutsByTenths(s, j.info.Next)
 		j.a.Proof = j.a.Proofs[max(0, len(j.a.Proofs)-3)]
-		j.a.Proofs, err = j.cutsForDelay(ctx, j.a.Proofs)
+		j.a.Proofs, err = j.addCutsForLabelDelay(ctx, j.a.Proofs)
 	}
 	return err
 }
@@ -335,12 +335,12 @@ func (j *newJob) writeRecord(ctx context.Context) error {
 // checkName checks that the job's name is free, because rows are retained under that name.
 func (j *newJob) checkName(ctx context.Context) error { return j.svc.checkNameFree(ctx, j.a.Job) }
 
-// seedSnapshot writes the first snapshot of a warm-started job, derived from its origin's snapshot.
-func (j *newJob) seedSnapshot(ctx context.Context) error {
+// writeWarmStartSnapshot writes the first snapshot of a warm-started job, derived from its origin's snapshot.
+func (j *newJob) writeWarmStartSnapshot(ctx context.Context) error {
 	if j.plan == nil {
 		return nil
 	}
-	if j.continuesStream() {
+	if j.continuesSnapshotStream() {
 		if err := j.svc.inheritExtraTopics(ctx, &j.a, j.origin, j.info.Next); err != nil {
 			return err
 		}
@@ -359,12 +359,12 @@ func (j *newJob) seedSnapshot(ctx context.Context) error {
 
 func (j *newJob) create(ctx context.Context) error {
 	j.created = time.Now()
-	return j.svc.create(ctx, j.a)
+	return j.svc.createJobRecord(ctx, j.a)
 }
 
-// keepFiles writes the job's graph and model files again. They may have been garbage-collected before the job record
-// referred to them (see snapshot.CollectGraphs).
-func (j *newJob) keepFiles(ctx context.Context) error {
+// rewriteUploadedFiles writes the job's graph and model files again. They may have been garbage-collected before the job record
+// referred to them (see snapshot.DeleteUnusedGraphs).
+func (j *newJob) rewriteUploadedFiles(ctx context.Context) error {
 	files := j.files
 	if j.graph != nil {
 		files = append(files, j.graph)
@@ -376,7 +376,7 @@ func (j *newJob) keepFiles(ctx context.Context) error {
 	}
 	a := &j.a
 	what := fmt.Sprintf("reads topic %s from %v", a.Spec.Stream.Topic, a.Cut)
-	jobrecord.LogEvent(ctx, j.svc.log, j.svc.cfg.Bucket, a.Job, jobrecord.Event{At: j.created, Kind: "submitted", What: what})
+	jobrecord.LogAndAppendTimedEvent(ctx, j.svc.log, j.svc.cfg.Bucket, a.Job, jobrecord.Event{At: j.created, Kind: "submitted", What: what})
 	j.out.Status = Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: tidemill.JobSubmitted,
 		Snapshot: a.Snapshot, Cut: a.Cut, Examples: a.Examples, SnapshotExamples: a.Examples, Choice: a.Spec.Choice, Rules: new(a.Spec.Rules),
@@ -384,9 +384,9 @@ func (j *newJob) keepFiles(ctx context.Context) error {
 	return nil
 }
 
-// create stores the record of a new job. An ended job of the same name is replaced, and the new job becomes another
+// createJobRecord stores the record of a new job. An ended job of the same name is replaced, and the new job becomes another
 // lineage of the same model. It returns tidemill.ErrExists if a job of that name has not ended.
-func (svc *Service) create(ctx context.Context, a tidemill.Assignment) error {
+func (svc *Service) createJobRecord(ctx context.Context, a tidemill.Assignment) error {
 	a.State = tidemill.JobSubmitted
 	value, err := json.Marshal(&a)
 	if err != nil {

@@ -12,13 +12,13 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// trialBatch is the number of rows in each batch of a trialLog except the last.
+// trialBatch is the number of rows in each batch of a trialRowCollector except the last.
 const trialBatch = 512
 
-// trialLog collects the rows for a trial training in batches of equal length. The batches that a reader returns depend
+// trialRowCollector collects the rows for a trial training in batches of equal length. The batches that a reader returns depend
 // on how the producer split its writes. Without rebatching, so would the trial's training steps and the point at which
 // it reaches its byte limit.
-type trialLog struct {
+type trialRowCollector struct {
 	batches []arrow.RecordBatch
 	size    int // bytes in batches
 	err     error
@@ -28,7 +28,7 @@ type trialLog struct {
 }
 
 // add appends the rows of rec, and reports whether the log has room for more. The caller still owns rec.
-func (l *trialLog) add(rec arrow.RecordBatch) bool {
+func (l *trialRowCollector) add(rec arrow.RecordBatch) bool {
 	for row := 0; row < int(rec.NumRows()) && l.hasCapacity(); row++ {
 		if row == 0 || len(l.pending) == 0 {
 			rec.Retain()
@@ -42,10 +42,10 @@ func (l *trialLog) add(rec arrow.RecordBatch) bool {
 	return l.hasCapacity()
 }
 
-func (l *trialLog) hasCapacity() bool { return l.err == nil && l.size < trialBytes }
+func (l *trialRowCollector) hasCapacity() bool { return l.err == nil && l.size < trialBytes }
 
 // flush makes a batch of the pending rows.
-func (l *trialLog) flush() {
+func (l *trialRowCollector) flush() {
 	if len(l.pending) == 0 {
 		return
 	}
@@ -59,7 +59,7 @@ func (l *trialLog) flush() {
 
 // finishBatches returns the batches. The caller releases them, also if there is an error. readErr is the error with which reading
 // ended, and takes precedence over the log's own.
-func (l *trialLog) finishBatches(readErr error) ([]arrow.RecordBatch, error) {
+func (l *trialRowCollector) finishBatches(readErr error) ([]arrow.RecordBatch, error) {
 	l.flush()
 	if readErr != nil {
 		return l.batches, readErr
@@ -67,10 +67,10 @@ func (l *trialLog) finishBatches(readErr error) ([]arrow.RecordBatch, error) {
 	return l.batches, l.err
 }
 
-// spreadRows returns rows for a trial from across the job's topic. If the rows are wide, it takes fewer from each place.
-func (j *newJob) spreadRows(ctx context.Context, s *tidemill.Spec) ([]arrow.RecordBatch, error) {
-	var probe, log trialLog
-	batches, err := probe.finishBatches(j.sample(ctx, s, sampleRows, func(_ int, rec arrow.RecordBatch) { probe.add(rec) }))
+// trialRowsAcrossTopic returns rows for a trial from across the job's topic. If the rows are wide, it takes fewer from each place.
+func (j *newJob) trialRowsAcrossTopic(ctx context.Context, s *tidemill.Spec) ([]arrow.RecordBatch, error) {
+	var probe, log trialRowCollector
+	batches, err := probe.finishBatches(j.sampleTopicRows(ctx, s, sampleRows, func(_ int, rec arrow.RecordBatch) { probe.add(rec) }))
 	var probed int64
 	for _, b := range batches {
 		probed += b.NumRows()
@@ -79,14 +79,14 @@ func (j *newJob) spreadRows(ctx context.Context, s *tidemill.Spec) ([]arrow.Reco
 	if err != nil || probed == 0 {
 		return nil, err
 	}
-	n := min(rowsForTrial(s), trialBytes*probed/int64(probe.size))
-	return log.finishBatches(j.sample(ctx, s, n, func(_ int, rec arrow.RecordBatch) { log.add(rec) }))
+	n := min(maxTrialRows(s), trialBytes*probed/int64(probe.size))
+	return log.finishBatches(j.sampleTopicRows(ctx, s, n, func(_ int, rec arrow.RecordBatch) { log.add(rec) }))
 }
 
 // firstRows returns the first n rows of a job's merged log. For a job without a merged log, it reads the largest
 // partition.
 func firstRows(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info, n int64) ([]arrow.RecordBatch, error) {
-	if merged.InTimeOrder(s) && info.Partitions > 1 {
+	if merged.UsesTimeOrder(s) && info.Partitions > 1 {
 		return firstMergedRows(ctx, *s, topic, info, n)
 	}
 	most := 0
@@ -95,7 +95,7 @@ func firstRows(ctx context.Context, s *tidemill.Spec, topic source.Topic, info s
 			most = p
 		}
 	}
-	var log trialLog
+	var log trialRowCollector
 	for b, err := range source.ScanHead(ctx, topic, most, tidemill.Range{First: info.First[most], Next: info.Next[most]}, n, 4096) {
 		if err != nil || !log.add(b.Rows) {
 			return log.finishBatches(err)
@@ -109,7 +109,7 @@ func firstMergedRows(ctx context.Context, s tidemill.Spec, topic source.Topic, i
 	if s.Train.OrderBy, err = merged.Column(ctx, &s, topic, info); err != nil {
 		return nil, err
 	}
-	var log trialLog
+	var log trialRowCollector
 	return log.finishBatches(merged.Scan(ctx, topic, info, &s, info.First, info.Next, func(b tidemill.Batch, _ order.Span) (bool, error) {
 		defer b.Rows.Release()
 		part := b.Slice(tidemill.Range{First: b.Range.First, Next: min(b.Range.Next, n)})

@@ -34,7 +34,7 @@ func TestTrialsIgnoreTheLengthsOfWrites(t *testing.T) {
 	if err := autospec.InferSettings(s, schema, autospec.Sample{{all}}, nil); err != nil {
 		t.Fatal(err)
 	}
-	s = (&autospec.LabelAggregates{}).With(s) // fills in the defaults
+	s = (&autospec.LabelAggregates{}).AddToSpec(s) // fills in the defaults
 
 	stream := mem.New(mem.Config{})
 	defer stream.Close()
@@ -69,7 +69,7 @@ func TestTrialsIgnoreTheLengthsOfWrites(t *testing.T) {
 			got = append(got, losses)
 		}
 		train(firstRows(t.Context(), s, topic, info, n))
-		train((&newJob{topic: topic, info: info}).spreadRows(t.Context(), s))
+		train((&newJob{topic: topic, info: info}).trialRowsAcrossTopic(t.Context(), s))
 		if want == nil {
 			want = got
 		} else if !reflect.DeepEqual(got, want) {

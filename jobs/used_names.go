@@ -22,7 +22,7 @@ type Uses struct {
 // errors for a malformed one. It does no I/O.
 func UsesOf(s *Submission) (Uses, error) {
 	var u Uses
-	if err := upload.CheckJobFile(s.YAML); err != nil {
+	if err := upload.CheckJobFileSize(s.YAML); err != nil {
 		return u, err
 	}
 	if sql.IsInsert(s.YAML) {
@@ -34,7 +34,7 @@ func UsesOf(s *Submission) (Uses, error) {
 		return u, err
 	}
 	if rows != nil && s.RivalOf != "" {
-		doc.Spec.Stream.Topic = hostRows(doc, rows, s.RivalOf)
+		doc.Spec.Stream.Topic = joinedTopicOfModel(doc, rows, s.RivalOf)
 	}
 	u.Jobs = append(u.Jobs, doc.Spec.Model)
 	u.addStream(&doc.Spec.Stream)

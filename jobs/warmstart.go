@@ -25,9 +25,9 @@ import (
 // carried over or dropped.
 type SubmitStatus struct {
 	Status
-	From    *snapshot.Ancestor `json:"from,omitempty"`
-	Carried []warmstart.Item   `json:"carried,omitempty"` // outcome of the warm start for each item; dropped items come first
-	Notes   []string           `json:"notes,omitempty"`   // notes for the user, for example about obsolete keys
+	From    *snapshot.WarmStartAncestor `json:"from,omitempty"`
+	Carried []warmstart.PlanItem        `json:"carried,omitempty"` // outcome of the warm start for each item; dropped items come first
+	Notes   []string                    `json:"notes,omitempty"`   // notes for the user, for example about obsolete keys
 }
 
 // From specifies the snapshot from which a new job is warm-started.
@@ -64,7 +64,7 @@ func (svc *Service) warmStartManifest(ctx context.Context, name, own string) (m 
 				return nil, "", err
 			}
 		}
-		v, err := registry.ReadVersionRecord(ctx, svc.cfg.Bucket, mod, n)
+		v, err := registry.ReadVersionMetadata(ctx, svc.cfg.Bucket, mod, n)
 		if err != nil {
 			return nil, "", err
 		}
@@ -112,9 +112,9 @@ func (svc *Service) manifestOf(ctx context.Context, job string, number int64) (*
 	return m, err
 }
 
-// planFrom plans the warm start of the job in doc from the snapshot m. The argument offsets is true if the job file
+// planWarmStartFrom plans the warm start of the job in doc from the snapshot m. The argument offsets is true if the job file
 // gives explicit start offsets.
-func (svc *Service) planFrom(ctx context.Context, doc *spec.Document, info source.Info, m *snapshot.Manifest, offsets bool) (*warmstart.Plan, error) {
+func (svc *Service) planWarmStartFrom(ctx context.Context, doc *spec.Document, info source.Info, m *snapshot.Manifest, offsets bool) (*warmstart.Plan, error) {
 	from, err := warmstart.Compile(ctx, svc.cfg.Bucket, m)
 	if err != nil {
 		return nil, fmt.Errorf("the snapshot's own spec: %w", err)
@@ -127,7 +127,7 @@ func (svc *Service) planFrom(ctx context.Context, doc *spec.Document, info sourc
 	if m.Ancestor != nil {
 		source.Retired = m.Ancestor.Retired
 	}
-	p := warmstart.New(source, warmstart.Target{
+	p := warmstart.New(source, warmstart.TargetJob{
 		Model: to, Topic: doc.Spec.Stream.Topic, Identity: info.Identity, First: info.First, Next: info.Next,
 		Begin: tidemill.Cut(doc.Spec.Stream.Offsets), Says: offsets || doc.SetsKey("stream.from") || doc.SetsKey("stream.from_event_time"), Offsets: offsets,
 	})
@@ -192,8 +192,8 @@ func (svc *Service) inheritExtraTopics(ctx context.Context, a *tidemill.Assignme
 	return nil
 }
 
-// checkLossAccepted returns an error that lists everything the warm start would drop, unless yes is set.
-func checkLossAccepted(p *warmstart.Plan, yes bool) error {
+// checkDroppedStateAccepted returns an error that lists everything the warm start would drop, unless yes is set.
+func checkDroppedStateAccepted(p *warmstart.Plan, yes bool) error {
 	losses := p.Losses()
 	if len(losses) == 0 || yes {
 		return nil

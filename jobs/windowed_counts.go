@@ -19,32 +19,32 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// addCounts adds windowed counts per key to a job whose features were inferred for architecture auto. It does so only
+// addWindowedCounts adds windowed counts per key to a job whose features were inferred for architecture auto. It does so only
 // if the topic has a time column and repeating keys, and the counts lower the loss in a trial.
-func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info) error {
-	if s.Remembers() || s.Train.Lanes > 1 || !hasTime(s) {
+func (svc *Service) addWindowedCounts(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info) error {
+	if s.Remembers() || s.Train.Lanes > 1 || !hasTimeColumn(s) {
 		return nil
 	}
-	log, err := firstRows(ctx, s, topic, info, rowsForTrial(s))
+	log, err := firstRows(ctx, s, topic, info, maxTrialRows(s))
 	defer rows.ReleaseAll(log)
 	if err != nil {
 		return err
 	}
-	keys, err := autospec.FindKeys(s, info.Schema, log)
+	keys, err := autospec.FindCandidateKeys(s, info.Schema, log)
 	if err != nil || len(keys.All) == 0 {
 		return err
 	}
-	if err := svc.keepFollowedKeys(ctx, s, keys, info.Schema); err != nil {
+	if err := svc.dropUnservableCountKeys(ctx, s, keys, info.Schema); err != nil {
 		return err
 	}
-	if err := keepPartitionedKeys(ctx, s, keys, topic, info); err != nil {
+	if err := dropKeysSpanningPartitions(ctx, s, keys, topic, info); err != nil {
 		return err
 	}
 	helpful, gain, err := keys.FindHelpful(ctx, s, info.Schema, log)
 	if err != nil || len(helpful) == 0 {
 		return err
 	}
-	with := autospec.WithCounts(s, keys.Time, helpful)
+	with := autospec.WithWindowedCounts(s, keys.Time, helpful)
 	s.Time.Column, s.Columns, s.Features = with.Time.Column, with.Columns, with.Features
 	var names []string
 	for _, k := range helpful {
@@ -59,10 +59,10 @@ func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic sourc
 	return nil
 }
 
-// keepFollowedKeys removes the key columns for which serving replicas could not compute windowed counts. If replicas
+// dropUnservableCountKeys removes the key columns for which serving replicas could not compute windowed counts. If replicas
 // read their events from a topic other than the job's, that topic must have the key and time columns with the same
 // types.
-func (svc *Service) keepFollowedKeys(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, schema *arrow.Schema) error {
+func (svc *Service) dropUnservableCountKeys(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, schema *arrow.Schema) error {
 	if edition.FollowedPipes.In(s.Rules) {
 		pipes, err := svc.listPipes(ctx)
 		if err != nil {
@@ -70,7 +70,7 @@ func (svc *Service) keepFollowedKeys(ctx context.Context, s *tidemill.Spec, keys
 		}
 		followed := false // whether pipes lead from the followed topic to the job's
 		keys.All = slices.DeleteFunc(keys.All, func(k autospec.Key) bool {
-			steps, err := route.Find(autospec.WithCounts(s, keys.Time, []autospec.Key{k}), schema, pipes)
+			steps, err := route.FindPipes(autospec.WithWindowedCounts(s, keys.Time, []autospec.Key{k}), schema, pipes)
 			followed = followed || len(steps) > 0
 			return err != nil
 		})
@@ -81,7 +81,7 @@ func (svc *Service) keepFollowedKeys(ctx context.Context, s *tidemill.Spec, keys
 	name := s.Stream.Follow
 	if name == "" && s.Stream.Kafka == nil {
 		var err error
-		if name, err = svc.eventTopic(ctx, s.Stream.Topic); err != nil {
+		if name, err = svc.labelJoinInputTopic(ctx, s.Stream.Topic); err != nil {
 			return err
 		}
 	}
@@ -107,15 +107,15 @@ func (svc *Service) keepFollowedKeys(ctx context.Context, s *tidemill.Spec, keys
 	return nil
 }
 
-// keepPartitionedKeys removes each key column whose equal values are spread over several partitions, and adds a note
+// dropKeysSpanningPartitions removes each key column whose equal values are spread over several partitions, and adds a note
 // about it.
-func keepPartitionedKeys(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, topic source.Topic, info source.Info) error {
-	if info.Partitions == 1 || merged.InTimeOrder(s) {
+func dropKeysSpanningPartitions(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, topic source.Topic, info source.Info) error {
+	if info.Partitions == 1 || merged.UsesTimeOrder(s) {
 		return nil
 	}
 	kept := keys.All[:0]
 	for _, k := range keys.All {
-		plan, err := windowed.Compile(autospec.WithCounts(s, keys.Time, []autospec.Key{k}), info.Schema, nil)
+		plan, err := windowed.Compile(autospec.WithWindowedCounts(s, keys.Time, []autospec.Key{k}), info.Schema, nil)
 		if err != nil {
 			return err
 		}

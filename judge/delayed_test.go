@@ -40,7 +40,7 @@ type lateStream struct {
 // turned returns a model whose weights are rotated by 30 degrees per step. It beats the baseline on the labels of a
 // model that is one step away, and is far worse on those of a model that is one delay away.
 func turned(t *testing.T, steps int64) *snapshot.VersionFiles {
-	f, other := opinion(t, 1), predicttest.Files(t, "m", 2)
+	f, other := opinion(t, 1), predicttest.VersionFiles(t, "m", 2)
 	sin, cos := math.Sincos(float64(steps) * math.Pi / 6)
 	for k, table := range f.Tables {
 		for i, w := range table.Weights {
@@ -143,7 +143,7 @@ func TestLiveRowsAtTheLabelDelay(t *testing.T) {
 						for _, v := range gone {
 							must(t, registry.RetireVersion(t.Context(), s.b, "m", v, "test", time.Now()))
 						}
-						if loaded := j.running()[0].models.Len(); loaded > 5 {
+						if loaded := j.activeModelJudges()[0].models.Len(); loaded > 5 {
 							t.Fatalf("%d versions are loaded", loaded)
 						}
 					}
@@ -168,9 +168,9 @@ func TestLiveRowsAtTheLabelDelay(t *testing.T) {
 				if rec := s.serves(); rec.Version != n || rec.Kind != gate.KindGate {
 					t.Errorf("on steady rows again, %+v serves, want version %d", rec, n)
 				}
-				versions, err := registry.VersionFolders(t.Context(), s.b, "m")
+				versions, err := registry.ListRetentionStates(t.Context(), s.b, "m")
 				must(t, err)
-				if kept := len(slices.DeleteFunc(versions, func(v registry.VersionRecord) bool { return v.Gone })); kept < gate.MaxMarks || kept > gate.MaxMarks+4 {
+				if kept := len(slices.DeleteFunc(versions, func(v registry.VersionRetentionState) bool { return v.Gone })); kept < gate.MaxMarks || kept > gate.MaxMarks+4 {
 					t.Errorf("%d versions have their files", kept)
 				}
 			})

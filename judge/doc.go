@@ -9,8 +9,8 @@
 // (wire.JudgeStatus) reports what the candidates wait for and the first row that the stream must
 // retain. A process that takes over a model needs only the store.
 //
-//	judge.go            follows jobs and members, and starts runs; scan.go finds models without a judge
-//	run.go              the loop for one model, and the interface of the two policies
+//	judge.go            follows jobs and members, and starts runs; unclaimed_models.go finds models without a judge
+//	model_judge.go              the loop for one model, and the interface of the two policies
 //	skip_versions.go    skips versions if too many wait
 //	recover.go          restores a run's state from the store
 //	operator_orders.go  promote and rollback; version_label.go has version labels

@@ -93,15 +93,15 @@ func (s *grpcService) Explain(ctx context.Context, m *judgepb.ExplainRequest) (*
 
 // Promote implements judgepb.JudgeServer.
 func (s *grpcService) Promote(ctx context.Context, m *judgepb.Order) (*judgepb.Champion, error) {
-	return s.order(ctx, gate.KindPromote, m)
+	return s.handleOperatorOrder(ctx, gate.KindPromote, m)
 }
 
 // Rollback implements judgepb.JudgeServer.
 func (s *grpcService) Rollback(ctx context.Context, m *judgepb.Order) (*judgepb.Champion, error) {
-	return s.order(ctx, gate.KindRollback, m)
+	return s.handleOperatorOrder(ctx, gate.KindRollback, m)
 }
 
-func (s *grpcService) order(ctx context.Context, kind string, m *judgepb.Order) (*judgepb.Champion, error) {
+func (s *grpcService) handleOperatorOrder(ctx context.Context, kind string, m *judgepb.Order) (*judgepb.Champion, error) {
 	if err := checkModelVersion(m.GetModel(), m.GetVersion()); err != nil {
 		return nil, err
 	}

@@ -41,11 +41,11 @@ type Config struct {
 	// Isolator runs engines that may crash in a child process. If it is nil, all engines run in this process.
 	Isolator engine.IsolatedCompiler
 	// Tables shares large tables with the other roles of the process; nil shares them only within the judge.
-	Tables *snapshot.Cache
+	Tables *snapshot.TableCache
 	// ScoreBatch is how many rows are scored at a time; default 256.
 	ScoreBatch int
 
-	free func() (int64, bool) // returns the free memory in bytes; nil means ram.Free
+	free func() (int64, bool) // returns the free memory in bytes; nil means ram.AvailableBytes
 }
 
 // Events holds callbacks for notable events. Any of them may be nil. They must not block.
@@ -64,17 +64,17 @@ type Judge struct {
 	cfg      Config
 	log      *slog.Logger
 	requests chan runRequest // requests for models that have no run in this process
-	stored   storedFigures
+	stored   servedLossCache
 	reports  *skew.ReportReader
 
 	mu         sync.Mutex
-	runs       map[string]*run
-	jobs       map[string]job       // the job that trains each model, by model name
-	leader     wire.Leader          // the leading trainer; zero if there is none
-	last       map[string]int64     // the number of the last champion record that this process wrote, by model name
-	idle       map[string]idleModel // models that this process has judged and that now have no run
-	waiting    map[string]bool      // models that needed a judge and had none at the last scan
-	allDecided map[string]int64     // the newest version of each model whose versions are all decided
+	runs       map[string]*modelJudge
+	jobs       map[string]jobSummary // the job that trains each model, by model name
+	leader     wire.Leader           // the leading trainer; zero if there is none
+	last       map[string]int64      // the number of the last champion record that this process wrote, by model name
+	idle       map[string]idleModel  // models that this process has judged and that now have no run
+	waiting    map[string]bool       // models that needed a judge and had none at the last scan
+	allDecided map[string]int64      // the newest version of each model whose versions are all decided
 	members    jobrecord.Roster
 	relays     map[string]*relay.Relay // relays of live updates, by model name
 
@@ -91,13 +91,13 @@ type runRequest struct {
 
 // task is work for the goroutine of a run.
 type task struct {
-	do func(ctx context.Context, r *run) error
+	do func(ctx context.Context, r *modelJudge) error
 	// drop is called instead of do if the run ends first.
 	drop func()
 }
 
-// job has the fields of a job's record that the judge needs.
-type job struct {
+// jobSummary has the fields of a job's record that the judge needs.
+type jobSummary struct {
 	name, lineage string
 	over          bool
 	rivalOf       string  // the model that the job competes with; empty if it is no rival, was cancelled or has failed
@@ -106,7 +106,7 @@ type job struct {
 }
 
 // isCandidate reports whether a version is a candidate. Versions of an earlier job with the same name are not.
-func (t job) isCandidate(v *tidemill.Version) bool {
+func (t jobSummary) isCandidate(v *tidemill.Version) bool {
 	return v.Outside() || v.Job != t.name || v.Lineage == t.lineage
 }
 
@@ -136,16 +136,16 @@ const (
 // New returns a Judge. Call Run to start it.
 func New(cfg Config) *Judge {
 	if cfg.Tables == nil {
-		cfg.Tables = new(snapshot.Cache)
+		cfg.Tables = new(snapshot.TableCache)
 	}
 	if cfg.ScoreBatch <= 0 {
 		cfg.ScoreBatch = 256
 	}
 	if cfg.free == nil {
-		cfg.free = ram.Free
+		cfg.free = ram.AvailableBytes
 	}
 	return &Judge{
-		cfg: cfg, log: cfg.Logger, reports: &skew.ReportReader{Sessions: cfg.Sessions}, requests: make(chan runRequest, 1024), runs: map[string]*run{}, jobs: map[string]job{},
+		cfg: cfg, log: cfg.Logger, reports: &skew.ReportReader{Sessions: cfg.Sessions}, requests: make(chan runRequest, 1024), runs: map[string]*modelJudge{}, jobs: map[string]jobSummary{},
 		last: map[string]int64{}, idle: map[string]idleModel{}, waiting: map[string]bool{}, allDecided: map[string]int64{}, members: jobrecord.Roster{}, relays: map[string]*relay.Relay{},
 	}
 }
@@ -208,7 +208,7 @@ func (j *Judge) Run(ctx context.Context) error {
 			if e.Key == "" {
 				unknown--
 			} else {
-				j.setJob(e)
+				j.applyJobRecord(e)
 			}
 		case e, ok := <-leader:
 			if !ok {
@@ -218,7 +218,7 @@ func (j *Judge) Run(ctx context.Context) error {
 			case "":
 				unknown--
 			case wire.LeaderKey:
-				j.setLeader(e)
+				j.applyLeaderLease(e)
 			}
 		case e, ok := <-members:
 			if !ok {
@@ -228,7 +228,7 @@ func (j *Judge) Run(ctx context.Context) error {
 				unknown--
 				continue
 			}
-			switch yields := j.setMember(e); {
+			switch yields := j.applyMemberLease(e); {
 			case yields && judging.Err() == nil:
 				j.log.Warn("this node cannot reach the object store, so other trainers will judge its models")
 				yield()
@@ -250,17 +250,17 @@ func (j *Judge) Run(ctx context.Context) error {
 	}
 }
 
-// setMember applies a change of a member's lease, and reports whether this process should leave judging to other
+// applyMemberLease applies a change of a member's lease, and reports whether this process should leave judging to other
 // processes.
-func (j *Judge) setMember(e lease.Entry) (yields bool) {
+func (j *Judge) applyMemberLease(e lease.Entry) (yields bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.members.Set(e)
 	return j.members.ShouldYieldWork(j.cfg.Member.ID)
 }
 
-// setJob applies a change of a job's record.
-func (j *Judge) setJob(e lease.Entry) {
+// applyJobRecord applies a change of a job's record.
+func (j *Judge) applyJobRecord(e lease.Entry) {
 	if e.Deleted {
 		var rivalOf string
 		j.mu.Lock()
@@ -279,7 +279,7 @@ func (j *Judge) setJob(e lease.Entry) {
 		return // ignore an invalid record; the trainer logs it
 	}
 	over := tidemill.JobOver(a.State)
-	now := job{name: a.Job, lineage: a.Lineage, over: over, backlog: initialBacklog(&a), proofs: a.Proofs}
+	now := jobSummary{name: a.Job, lineage: a.Lineage, over: over, backlog: initialBacklog(&a), proofs: a.Proofs}
 	if a.Competes() {
 		now.rivalOf = a.RivalOf
 	}
@@ -307,9 +307,9 @@ func initialBacklog(a *tidemill.Assignment) int64 {
 	return a.Spec.Train.End.Rows()
 }
 
-// setLeader applies a change of the leading trainer's lease. The lease's value lists the models that may get more
+// applyLeaderLease applies a change of the leading trainer's lease. The lease's value lists the models that may get more
 // versions.
-func (j *Judge) setLeader(e lease.Entry) {
+func (j *Judge) applyLeaderLease(e lease.Entry) {
 	var l wire.Leader
 	if !e.Deleted && json.Unmarshal(e.Value, &l) != nil {
 		return
@@ -317,7 +317,7 @@ func (j *Judge) setLeader(e lease.Entry) {
 	j.mu.Lock()
 	was := j.leader
 	j.leader = l
-	var changed []*run
+	var changed []*modelJudge
 	for model, r := range j.runs {
 		before, some := was.Offers[model]
 		if now, more := l.Offers[model]; more != some || !slices.Equal(now, before) { // a new version exists, or no more will be made
@@ -336,7 +336,7 @@ func (j *Judge) rowsAtSubmit(ctx context.Context, model, job string) (int64, err
 	if t, known := j.jobOf(model); known && t.name == job {
 		return t.backlog, nil
 	}
-	a, err := j.record(ctx, job) // the watch may not have delivered the job's record yet
+	a, err := j.readJobRecord(ctx, job) // the watch may not have delivered the job's record yet
 	if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrInvalid) {
 		return 0, nil
 	}
@@ -356,18 +356,18 @@ func (j *Judge) rivalsOf(model string) map[string]string {
 	return rivals
 }
 
-// leaderJudges reports whether a model is left to the judge of another process, because that process leads the model's job. Only there
+// isJudgedByOtherLeader reports whether a model is left to the judge of another process, because that process leads the model's job. Only there
 // can rows be scored with the job's live updates.
-func (j *Judge) leaderJudges(model string) bool {
+func (j *Judge) isJudgedByOtherLeader(model string) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	_, trains := j.leader.Offers[model]
 	return trains && j.leader.ID != j.cfg.Member.ID && j.members.Has(j.leader.ID) && !j.members.ShouldYieldWork(j.leader.ID)
 }
 
-// moreVersions reports whether a model may still get versions. The result cut, if known, is a lower bound on the
+// mayGetMoreVersions reports whether a model may still get versions. The result cut, if known, is a lower bound on the
 // offsets up to which those versions will have been trained.
-func (j *Judge) moreVersions(model string) (cut tidemill.Cut, more bool) {
+func (j *Judge) mayGetMoreVersions(model string) (cut tidemill.Cut, more bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	cut, more = j.leader.Offers[model]
@@ -375,15 +375,15 @@ func (j *Judge) moreVersions(model string) (cut tidemill.Cut, more bool) {
 	return cut, more || known && !trains.over
 }
 
-// running returns the runs of the models that this process judges.
-func (j *Judge) running() []*run {
+// activeModelJudges returns the runs of the models that this process judges.
+func (j *Judge) activeModelJudges() []*modelJudge {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.Collect(maps.Values(j.runs))
 }
 
 // jobOf returns the job that trains a model, if there is one.
-func (j *Judge) jobOf(model string) (job, bool) {
+func (j *Judge) jobOf(model string) (jobSummary, bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	t, ok := j.jobs[model]
@@ -424,7 +424,7 @@ func (j *Judge) deliverOrStartRun(ctx context.Context, all *sync.WaitGroup, a ru
 	if snapshot.CheckName("model", a.model) != nil || j.deliverToRun(a) {
 		return
 	}
-	r := newRun(j, a.model)
+	r := newModelJudge(j, a.model)
 	r.moreRows = moreRows
 	if a.do != nil {
 		r.enqueue(a.task)
@@ -450,10 +450,10 @@ func (j *Judge) Busy(model string) bool {
 
 // unregisterFinishedRun unregisters a run that has finished judging its model, and returns true. If new work has arrived for the run,
 // leave keeps it and returns false.
-func (j *Judge) unregisterFinishedRun(r *run, left idleModel) bool {
+func (j *Judge) unregisterFinishedRun(r *modelJudge, left idleModel) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if r.pending() {
+	if r.hasPendingWork() {
 		return false
 	}
 	j.idle[r.model] = left
@@ -462,7 +462,7 @@ func (j *Judge) unregisterFinishedRun(r *run, left idleModel) bool {
 }
 
 // remove deletes a run from j.runs. The caller holds mu.
-func (j *Judge) remove(r *run) {
+func (j *Judge) remove(r *modelJudge) {
 	if j.runs[r.model] == r {
 		delete(j.runs, r.model)
 	}

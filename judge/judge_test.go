@@ -108,7 +108,7 @@ func (w *world) serves() *tidemill.Champion {
 	w.t.Helper()
 	champions, err := registry.ChampionChain(w.b, "m")
 	must(w.t, err)
-	_, rec, err := registry.LastChampion(w.t.Context(), champions)
+	_, rec, err := registry.LastChampionRecord(w.t.Context(), champions)
 	must(w.t, err)
 	return rec
 }
@@ -124,22 +124,22 @@ func (w *world) crown(records ...tidemill.Champion) {
 }
 
 // still returns a run of model m that has not been started.
-func (w *world) still() *run {
+func (w *world) still() *modelJudge {
 	j := New(Config{Records: w.records, Sessions: w.sessions, Bucket: w.b, Source: w.stream, Logger: slog.New(slog.DiscardHandler)})
-	return newRun(j, "m")
+	return newModelJudge(j, "m")
 }
 
 // A judge appends one fence record to a model's champion records, however often it restarts judging. It appends another
 // only if another judge has written a record since.
 func TestFencesOnce(t *testing.T) {
 	w := newWorld(t, 1, mem.Config{})
-	fences := func(r *run, times int) int64 {
+	fences := func(r *modelJudge, times int) int64 {
 		t.Helper()
 		for range times {
 			_, err := r.records.Fence(t.Context())
 			must(t, err)
 		}
-		last, _, err := registry.LastChampion(t.Context(), r.records.Champions())
+		last, _, err := registry.LastChampionRecord(t.Context(), r.records.Champions())
 		must(t, err)
 		return last
 	}
@@ -199,7 +199,7 @@ func TestWithdrawn(t *testing.T) {
 // opinion returns a version that uses only the categorical columns. Version 2 predicts the opposite of version 1.
 func opinion(t *testing.T, number int64) *snapshot.VersionFiles {
 	t.Helper()
-	f := predicttest.Files(t, "m", 1)
+	f := predicttest.VersionFiles(t, "m", 1)
 	f.Version.Number, f.Version.Cut = number, tidemill.Cut{100 * number}
 	for _, v := range f.Tensors {
 		clear(v.Values)
@@ -300,7 +300,7 @@ func TestUnevenPartitions(t *testing.T) {
 		w := newWorld(t, 2, mem.Config{})
 		w.append(0, predicttest.Rows(2*book.MinBuffered, 1))
 		w.append(1, predicttest.Rows(100, 1))
-		files := predicttest.Files(t, "m", 1)
+		files := predicttest.VersionFiles(t, "m", 1)
 		files.Version.Cut = tidemill.Cut{book.MinBuffered, 0}
 		must(t, snapshot.WriteVersion(t.Context(), w.b, files))
 		_, stop := w.judges("a", nil)
@@ -350,7 +350,7 @@ func TestReaderBreaks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
 		w.append(0, predicttest.Rows(100, 1))
-		files := predicttest.Files(t, "m", 1)
+		files := predicttest.VersionFiles(t, "m", 1)
 		files.Version.Cut = tidemill.Cut{0}
 		must(t, snapshot.WriteVersion(t.Context(), w.b, files))
 		broken := &breaksOnce{Stream: w.stream}
@@ -379,7 +379,7 @@ func TestRowsThatWereDropped(t *testing.T) {
 			must(t, err)
 			first = info.First[0]
 		}
-		files := predicttest.Files(t, "m", 1)
+		files := predicttest.VersionFiles(t, "m", 1)
 		files.Version.Cut = tidemill.Cut{5}
 		must(t, snapshot.WriteVersion(t.Context(), w.b, files))
 		_, stop := w.judges("a", nil)
@@ -395,7 +395,7 @@ func TestRowsThatWereDropped(t *testing.T) {
 func TestPublishedServes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
-		files := predicttest.Files(t, "m", 1)
+		files := predicttest.VersionFiles(t, "m", 1)
 		files.Spec.Gate.Mode = tidemill.GateOff
 		must(t, snapshot.WriteVersion(t.Context(), w.b, files))
 		_, err := registry.WriteDecision(t.Context(), w.b, tidemill.Decision{Model: "m", Version: 1, Decision: tidemill.Published, By: "gate"})
@@ -413,7 +413,7 @@ func TestPublishedServes(t *testing.T) {
 func TestRollbackOutlivesTheJudge(t *testing.T) {
 	w := newWorld(t, 1, mem.Config{})
 	for n := int64(1); n <= 2; n++ {
-		files := predicttest.Files(t, "m", n)
+		files := predicttest.VersionFiles(t, "m", n)
 		files.Spec.Gate.Mode = tidemill.GateOff
 		must(t, snapshot.WriteVersion(t.Context(), w.b, files))
 		_, err := registry.WriteDecision(t.Context(), w.b, tidemill.Decision{Model: "m", Version: n, Decision: tidemill.Published, By: "gate"})
@@ -435,7 +435,7 @@ func TestDamagedChampionRecord(t *testing.T) {
 		var records []tidemill.Champion
 		for i, n := range chain {
 			at := time.Unix(int64(i), 0)
-			if err := snapshot.WriteVersion(t.Context(), w.b, predicttest.Files(t, "m", n)); !errors.Is(err, tidemill.ErrExists) {
+			if err := snapshot.WriteVersion(t.Context(), w.b, predicttest.VersionFiles(t, "m", n)); !errors.Is(err, tidemill.ErrExists) {
 				must(t, err)
 			}
 			_, err := registry.WriteDecision(t.Context(), w.b, tidemill.Decision{Model: "m", Version: n, Decision: tidemill.Published, By: "gate", At: at})
@@ -458,12 +458,12 @@ func TestDamagedChampionRecord(t *testing.T) {
 func TestPredecessorIsIntact(t *testing.T) {
 	w := newWorld(t, 1, mem.Config{})
 	for n := int64(1); n <= 3; n++ {
-		must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.Files(t, "m", n)))
+		must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.VersionFiles(t, "m", n)))
 	}
 	w.crown(tidemill.Champion{Version: 1, Kind: gate.KindGate}, tidemill.Champion{Version: 2, Kind: gate.KindGate}, tidemill.Champion{Version: 3, Kind: gate.KindGate}, tidemill.Champion{Version: 2, Kind: gate.KindGate})
 	j := w.still().j
 	for _, want := range []int64{3, 1, 0} {
-		n, err := j.lastGood(t.Context(), "m")
+		n, err := j.lastGoodChampion(t.Context(), "m")
 		if n != want || (err != nil) != (want == 0) {
 			t.Fatalf("version %d precedes, want %d: %v", n, want, err)
 		}
@@ -481,7 +481,7 @@ func TestByHandWithoutAJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
 		for n := int64(1); n <= 2; n++ {
-			must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.Files(t, "m", n)))
+			must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.VersionFiles(t, "m", n)))
 		}
 		must(t, w.stream.Delete(t.Context(), "m"))
 		j, stop := w.judges("a", nil)
@@ -507,7 +507,7 @@ func TestOneJudgesAtATime(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
 		w.trains(tidemill.JobRunning)
 		w.append(0, predicttest.Rows(100, 1))
-		must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.Files(t, "m", 1)))
+		must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.VersionFiles(t, "m", 1)))
 		judges := map[string]*Judge{}
 		peer := func(_ context.Context, m tidemill.Member) (Hand, error) { return judges[m.ID], nil }
 		stops := map[string]func(){}
@@ -525,7 +525,7 @@ func TestOneJudgesAtATime(t *testing.T) {
 					t.Errorf("by way of %s, while %s judges: %+v, %v", id, s.Judge.ID, rec, err)
 				}
 			}
-			must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.Files(t, "m", int64(5-left))))
+			must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.VersionFiles(t, "m", int64(5-left))))
 			holder := s.Judge.ID
 			stops[holder]()
 			delete(judges, holder)

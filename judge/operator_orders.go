@@ -38,11 +38,11 @@ func (j *Judge) ByHand(ctx context.Context, o Order) (tidemill.Champion, error) 
 		return tidemill.Champion{}, err
 	}
 	if o.Version != 0 {
-		if _, err := registry.ReadVersionRecord(ctx, j.cfg.Bucket, o.Model, o.Version); err != nil {
+		if _, err := registry.ReadVersionMetadata(ctx, j.cfg.Bucket, o.Model, o.Version); err != nil {
 			return tidemill.Champion{}, err
 		}
 	} else if o.Kind != gate.KindPromote { // fail at once if there is none; the model's judge chooses again
-		if _, err := j.lastGood(ctx, o.Model); err != nil {
+		if _, err := j.lastGoodChampion(ctx, o.Model); err != nil {
 			return tidemill.Champion{}, err
 		}
 	}
@@ -82,11 +82,11 @@ func (j *Judge) tryOrder(ctx context.Context, o Order) (tidemill.Champion, error
 	done := make(chan answer, 1)
 	abandoned := ctx.Err
 	a := runRequest{o.Model, task{
-		do: func(ctx context.Context, r *run) error {
+		do: func(ctx context.Context, r *modelJudge) error {
 			if abandoned() != nil { // the caller gave up while the order waited for its turn
 				return nil
 			}
-			rec, err := r.byHand(ctx, o)
+			rec, err := r.promoteOrRollBack(ctx, o)
 			done <- answer{rec, err}
 			if errors.Is(err, tidemill.ErrFenced) {
 				return err // another judge has written a champion record, so the run restarts
@@ -112,14 +112,14 @@ func (j *Judge) tryOrder(ctx context.Context, o Order) (tidemill.Champion, error
 	}
 }
 
-// byHand carries out an operator's promote or rollback, and returns the new champion record.
-func (r *run) byHand(ctx context.Context, o Order) (tidemill.Champion, error) {
+// promoteOrRollBack carries out an operator's promote or rollback, and returns the new champion record.
+func (r *modelJudge) promoteOrRollBack(ctx context.Context, o Order) (tidemill.Champion, error) {
 	if o.Version == 0 && o.Kind == gate.KindPromote {
 		return r.endOperatorChoice(ctx, o)
 	}
 	if o.Version == 0 {
 		var err error
-		if o.Version, err = r.j.lastGood(ctx, r.model); err != nil {
+		if o.Version, err = r.j.lastGoodChampion(ctx, r.model); err != nil {
 			return tidemill.Champion{}, err
 		}
 	}
@@ -143,7 +143,7 @@ func (r *run) byHand(ctx context.Context, o Order) (tidemill.Champion, error) {
 }
 
 // endOperatorChoice ends an operator's choice of champion. The job's newest version serves, and the gate decides again.
-func (r *run) endOperatorChoice(ctx context.Context, o Order) (tidemill.Champion, error) {
+func (r *modelJudge) endOperatorChoice(ctx context.Context, o Order) (tidemill.Champion, error) {
 	if !r.rows.Spec.HasLabel() {
 		numbers, err := registry.ListVersions(ctx, r.j.cfg.Bucket, r.model)
 		if err != nil || len(numbers) == 0 {
@@ -151,7 +151,7 @@ func (r *run) endOperatorChoice(ctx context.Context, o Order) (tidemill.Champion
 		}
 		// With the gate as its author, the record is not a manual choice.
 		why := fmt.Sprintf("%s (%s lets the newest version serve again)", o.Why, o.By)
-		return r.byHand(ctx, Order{Kind: o.Kind, Model: o.Model, Version: slices.Max(numbers), By: registry.ChampionGate, Why: why})
+		return r.promoteOrRollBack(ctx, Order{Kind: o.Kind, Model: o.Model, Version: slices.Max(numbers), By: registry.ChampionGate, Why: why})
 	}
 	outs, err := r.policy.Step(ctx, gate.Release{By: o.By, Why: o.Why})
 	if err != nil {
@@ -162,7 +162,7 @@ func (r *run) endOperatorChoice(ctx context.Context, o Order) (tidemill.Champion
 
 // prepareUntestedVersion prepares a version to serve without a test. It protects the version from retention on behalf of the user by,
 // loads and checks it, and returns its cut in the evaluation topic.
-func (r *run) prepareUntestedVersion(ctx context.Context, version int64, by string) (tidemill.Cut, gate.Mechanics, error) {
+func (r *modelJudge) prepareUntestedVersion(ctx context.Context, version int64, by string) (tidemill.Cut, gate.Mechanics, error) {
 	b := r.j.cfg.Bucket
 	if err := registry.HoldVersion(ctx, b, r.model, version, by, time.Now()); err != nil {
 		return nil, gate.Mechanics{}, err
@@ -171,7 +171,7 @@ func (r *run) prepareUntestedVersion(ctx context.Context, version int64, by stri
 	if err != nil {
 		return nil, gate.Mechanics{}, err
 	}
-	return r.rows.CutOf(&files.Version, &files.Spec), r.models.Admit(files), nil
+	return r.rows.PaddedVersionCut(&files.Version, &files.Spec), r.models.CheckAndAdd(files), nil
 }
 
 // readVerified reads a version, and verifies all its files, including those whose tables are in memory already.
@@ -182,8 +182,8 @@ func (j *Judge) readVerified(ctx context.Context, model string, version int64) (
 	return j.cfg.Tables.Read(ctx, j.cfg.Bucket, model, version)
 }
 
-// lastGood returns the most recent former champion that was not replaced as bad, and whose files are intact.
-func (j *Judge) lastGood(ctx context.Context, model string) (int64, error) {
+// lastGoodChampion returns the most recent former champion that was not replaced as bad, and whose files are intact.
+func (j *Judge) lastGoodChampion(ctx context.Context, model string) (int64, error) {
 	chain, err := registry.ChampionChain(j.cfg.Bucket, model)
 	if err != nil {
 		return 0, err
@@ -193,7 +193,7 @@ func (j *Judge) lastGood(ctx context.Context, model string) (int64, error) {
 		return 0, err
 	}
 	var (
-		search goodSearch
+		search goodChampionSearch
 		damage error
 	)
 	for _, n := range slices.Backward(numbers) {
@@ -221,8 +221,8 @@ func (j *Judge) lastGood(ctx context.Context, model string) (int64, error) {
 	return 0, fmt.Errorf("model %q has no earlier champion to roll back to: %w", model, tidemill.ErrNotFound)
 }
 
-// goodSearch goes through a model's champion records, newest first.
-type goodSearch struct {
+// goodChampionSearch goes through a model's champion records, newest first.
+type goodChampionSearch struct {
 	seen     map[int64]bool
 	returned bool  // the last record went back to an earlier version
 	ceiling  int64 // the lowest version that a record went back to; 0 if none did
@@ -233,7 +233,7 @@ type goodSearch struct {
 //
 // A version is bad if it was withdrawn, or if a rollback has replaced it. A rollback also counts against all versions
 // after the one that it returned to, because it is not known when the damage began.
-func (s *goodSearch) isNewGoodVersion(c *tidemill.Champion) bool {
+func (s *goodChampionSearch) isNewGoodVersion(c *tidemill.Champion) bool {
 	if c.Version == 0 { // a fence, or a damaged record
 		return false
 	}

@@ -37,14 +37,14 @@ func TestLastGood(t *testing.T) {
 	} {
 		w := newWorld(t, 1, mem.Config{})
 		for n := int64(1); n <= 4; n++ {
-			must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.Files(t, "m", n)))
+			must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.VersionFiles(t, "m", n)))
 		}
 		var records []tidemill.Champion
 		for _, r := range c.records {
 			records = append(records, tidemill.Champion{Version: r.version, Kind: r.kind})
 		}
 		w.crown(records...)
-		if got, err := w.still().j.lastGood(t.Context(), "m"); got != c.want || (err != nil) != (c.want == 0) {
+		if got, err := w.still().j.lastGoodChampion(t.Context(), "m"); got != c.want || (err != nil) != (c.want == 0) {
 			t.Errorf("%s: got version %d, want %d: %v", name, got, c.want, err)
 		}
 	}

@@ -147,7 +147,7 @@ func (j *Judge) championRecords(ctx context.Context, model string, after int64) 
 		case err != nil:
 			return nil, false, err
 		case rec.Kind == registry.ChampionFence:
-			n = snapshot.BeforeFences(n, rec.Since)
+			n = snapshot.LastRecordBeforeFences(n, rec.Since)
 		default:
 			out = append(out, rec)
 			n--

@@ -21,8 +21,8 @@ func TestConstantHasTheWithdrawnVersionsClasses(t *testing.T) {
 	if err := snapshot.WriteVersion(t.Context(), b, &snapshot.VersionFiles{Version: tidemill.Version{Model: "m", Number: 1}, Spec: s}); err != nil {
 		t.Fatal(err)
 	}
-	l := &record.Log{Bucket: b, Model: "m", Logger: slog.New(slog.DiscardHandler)}
-	if got := l.BaselineForVersion(t.Context(), 1, predict.NewConstant(&s, []float32{0.25, 0.25, 0.5}, 100)); !slices.Equal(got, []float32{0.5, 0.5}) {
+	l := &record.DecisionLog{Bucket: b, Model: "m", Logger: slog.New(slog.DiscardHandler)}
+	if got := l.BaselineForVersion(t.Context(), 1, predict.NewBaselineFromValues(&s, []float32{0.25, 0.25, 0.5}, 100)); !slices.Equal(got, []float32{0.5, 0.5}) {
 		t.Errorf("the constant is %v", got)
 	}
 }

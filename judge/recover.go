@@ -17,7 +17,7 @@ import (
 )
 
 // recover rebuilds the run's state from the store.
-func (r *run) recover(ctx context.Context) error {
+func (r *modelJudge) recover(ctx context.Context) error {
 	r.close()
 	r.job, _ = r.j.jobOf(r.model)
 	numbers, newest, err := r.versionsAndNewest(ctx)
@@ -41,14 +41,14 @@ func (r *run) recover(ctx context.Context) error {
 		return err
 	}
 	cfg.From, r.ended = r.rows.Learned(), false // the champion is monitored on the rows after the newest snapshot
-	p, err := newPolicy(ctx, r, cfg, newest.Version.Lineage)
+	p, err := newGateDriver(ctx, r, cfg, newest.Version.Lineage)
 	if err != nil {
 		return err
 	}
 	r.policy = p
 	champion := max(cfg.Champion.Version, cfg.Withdrawn)
 	if damage != nil {
-		if champion, err = r.fallBack(ctx, rec, damage); err != nil {
+		if champion, err = r.replaceDamagedChampion(ctx, rec, damage); err != nil {
 			return err
 		}
 	}
@@ -64,15 +64,15 @@ func (r *run) recover(ctx context.Context) error {
 				return err
 			}
 		}
-		if err := r.takeUp(ctx, n, len(numbers)-i, r.offerAgain); err != nil {
+		if err := r.offerOrSkipVersion(ctx, n, len(numbers)-i, r.offerUndecidedVersion); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// newPolicy returns the policy for the model's kind of gate. No other code in this package depends on that kind.
-func newPolicy(ctx context.Context, r *run, cfg gate.Config, lineage string) (policy, error) {
+// newGateDriver returns the policy for the model's kind of gate. No other code in this package depends on that kind.
+func newGateDriver(ctx context.Context, r *modelJudge, cfg gate.Config, lineage string) (gateDriver, error) {
 	if !cfg.Gate.Lined() {
 		return book.New(book.Config{Gate: cfg, Rows: r.rows, Models: r.models, Records: r.records, Logger: r.log, Free: r.j.cfg.free})
 	}
@@ -81,19 +81,19 @@ func newPolicy(ctx context.Context, r *run, cfg gate.Config, lineage string) (po
 		running = ""
 	}
 	return line.New(ctx, line.Config{
-		Gate: cfg, Lineage: lineage, Running: running, Rows: r.rows, Models: r.models, Records: r.records, Relay: r.j.relay(r.model), Logger: r.log,
+		Gate: cfg, Lineage: lineage, Running: running, Rows: r.rows, Models: r.models, Records: r.records, Relay: r.j.deltaRelayFor(r.model), Logger: r.log,
 		Backlog:  func(ctx context.Context, job string) (int64, error) { return r.j.rowsAtSubmit(ctx, r.model, job) },
 		Rivals:   func() map[string]string { return r.j.rivalsOf(r.model) },
 		Requests: func(ctx context.Context) *skew.RequestStats { return r.j.reports.MergedReport(ctx, r.model) },
-		Presence: func(ctx context.Context) (*skew.Presence, error) {
-			return skew.ReadPresence(ctx, r.j.cfg.Source, &r.rows.Spec)
+		Presence: func(ctx context.Context) (*skew.ColumnPresence, error) {
+			return skew.MeasureColumnPresence(ctx, r.j.cfg.Source, &r.rows.Spec)
 		},
 	})
 }
 
 // loadChampion loads the champion and the anchor named by rec, which may be nil, and stores them in cfg. If the
 // champion is damaged or gone, the error satisfies retry.IsDataLoss.
-func (r *run) loadChampion(ctx context.Context, rec *tidemill.Champion, cfg *gate.Config) (err error) {
+func (r *modelJudge) loadChampion(ctx context.Context, rec *tidemill.Champion, cfg *gate.Config) (err error) {
 	if rec == nil {
 		return nil
 	}
@@ -101,7 +101,7 @@ func (r *run) loadChampion(ctx context.Context, rec *tidemill.Champion, cfg *gat
 		cfg.Withdrawn = rec.Version
 		return nil
 	}
-	cfg.Provisional, cfg.ByHand = rec.Provisional, registry.ByHand(rec)
+	cfg.Provisional, cfg.ByHand = rec.Provisional, registry.IsOperatorChoice(rec)
 	if cfg.Champion, err = r.load(ctx, rec.Version); err != nil || rec.Anchor == 0 || rec.Anchor == rec.Version {
 		return err
 	}
@@ -113,7 +113,7 @@ func (r *run) loadChampion(ctx context.Context, rec *tidemill.Champion, cfg *gat
 }
 
 // load reads a version into the cache.
-func (r *run) load(ctx context.Context, n int64) (gate.Serving, error) {
+func (r *modelJudge) load(ctx context.Context, n int64) (gate.Serving, error) {
 	files, err := r.models.Read(ctx, n)
 	if err == nil {
 		err = r.models.Load(files)
@@ -121,14 +121,14 @@ func (r *run) load(ctx context.Context, n int64) (gate.Serving, error) {
 	if err != nil {
 		return gate.Serving{}, err
 	}
-	cut, err := r.rows.CutWithin(ctx, files)
+	cut, err := r.rows.VersionCutCappedAtEnd(ctx, files)
 	return gate.Serving{Version: n, Cut: cut}, err
 }
 
-// offerAgain offers a version that was in the store when judging began, unless it has a final decision.
-func (r *run) offerAgain(ctx context.Context, n int64) error {
+// offerUndecidedVersion offers a version that was in the store when judging began, unless it has a final decision.
+func (r *modelJudge) offerUndecidedVersion(ctx context.Context, n int64) error {
 	b := r.j.cfg.Bucket
-	v, err := registry.ReadVersionRecord(ctx, b, r.model, n)
+	v, err := registry.ReadVersionMetadata(ctx, b, r.model, n)
 	if err != nil && !retry.IsDataLoss(err) {
 		return err
 	}
@@ -164,7 +164,7 @@ func (r *run) offerAgain(ctx context.Context, n int64) error {
 
 // versionsAndNewest returns the numbers of the model's versions, and the manifest of the newest readable one. It prefers a version of the model's
 // own job to imports and copies.
-func (r *run) versionsAndNewest(ctx context.Context) ([]int64, *snapshot.VersionManifest, error) {
+func (r *modelJudge) versionsAndNewest(ctx context.Context) ([]int64, *snapshot.VersionManifest, error) {
 	numbers, err := registry.ListVersions(ctx, r.j.cfg.Bucket, r.model)
 	if err != nil {
 		return nil, nil, err
@@ -190,9 +190,9 @@ func (r *run) versionsAndNewest(ctx context.Context) ([]int64, *snapshot.Version
 	return numbers, outside, nil
 }
 
-// fallBack replaces the damaged champion of rec by the newest intact former champion with a lower number, and returns that version.
+// replaceDamagedChampion replaces the damaged champion of rec by the newest intact former champion with a lower number, and returns that version.
 // It returns 0 if there is none. The next version that beats the baseline then serves.
-func (r *run) fallBack(ctx context.Context, rec *tidemill.Champion, damage error) (int64, error) {
+func (r *modelJudge) replaceDamagedChampion(ctx context.Context, rec *tidemill.Champion, damage error) (int64, error) {
 	r.log.Error("the serving version is damaged", "version", rec.Version, "err", damage)
 	why := fmt.Sprintf("version %d, which served, cannot be read any more: %v", rec.Version, damage)
 	for {

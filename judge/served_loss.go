@@ -15,25 +15,25 @@ import (
 // meanwhile.
 const storedFor = time.Minute
 
-// storedFigures caches the served losses of models that have no judge.
-type storedFigures struct {
+// servedLossCache caches the served losses of models that have no judge.
+type servedLossCache struct {
 	mu      sync.Mutex
-	byModel map[string]storedFigure
+	byModel map[string]cachedServedLoss
 }
 
-type storedFigure struct {
+type cachedServedLoss struct {
 	served *tidemill.ServedLoss
 	readAt time.Time
 }
 
 // invalidate makes the next call of Served read a model's served loss from the store again.
-func (s *storedFigures) invalidate(model string) {
+func (s *servedLossCache) invalidate(model string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.byModel, model)
 }
 
-func (s *storedFigures) get(model string) storedFigure {
+func (s *servedLossCache) get(model string) cachedServedLoss {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.byModel[model]
@@ -44,7 +44,7 @@ func (s *storedFigures) get(model string) storedFigure {
 // ends.
 func (j *Judge) Served(ctx context.Context) map[string]*tidemill.ServedLoss {
 	out := map[string]*tidemill.ServedLoss{}
-	for _, r := range j.running() {
+	for _, r := range j.activeModelJudges() {
 		if s := r.report.served.Load(); s != nil {
 			out[r.model] = s
 		}
@@ -63,15 +63,15 @@ func (j *Judge) Served(ctx context.Context) map[string]*tidemill.ServedLoss {
 	if err != nil {
 		return out
 	}
-	stored := map[string]storedFigure{}
+	stored := map[string]cachedServedLoss{}
 	for _, model := range models {
 		if s := judged[model]; out[model] != nil || s != nil && (s.Served != nil || s.Trouble != "") {
 			continue
 		}
 		f := j.stored.get(model)
 		if time.Since(f.readAt) > storedFor {
-			if s, err := j.storedServed(ctx, model); err == nil {
-				f = storedFigure{s, time.Now()}
+			if s, err := j.readStoredServedLoss(ctx, model); err == nil {
+				f = cachedServedLoss{s, time.Now()}
 			}
 		}
 		stored[model] = f
@@ -85,8 +85,8 @@ func (j *Judge) Served(ctx context.Context) map[string]*tidemill.ServedLoss {
 	return out
 }
 
-// storedServed reads a model's served loss from its stored decisions.
-func (j *Judge) storedServed(ctx context.Context, model string) (*tidemill.ServedLoss, error) {
+// readStoredServedLoss reads a model's served loss from its stored decisions.
+func (j *Judge) readStoredServedLoss(ctx context.Context, model string) (*tidemill.ServedLoss, error) {
 	serves, err := registry.Serving(ctx, j.cfg.Bucket, model)
 	if err != nil {
 		return nil, err

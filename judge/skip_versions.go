@@ -53,14 +53,14 @@ func (b *versionBacklog) describe(now time.Time) string {
 	return fmt.Sprintf("the judge is behind, and has skipped %d versions in favour of newer ones; the last one that it judged took %v", b.skipped, b.cost.Round(time.Millisecond))
 }
 
-// takeUp carries out the operators' orders, and then offers or skips a version. waiting counts that version and the newer
+// offerOrSkipVersion carries out the operators' orders, and then offers or skips a version. waiting counts that version and the newer
 // ones.
-func (r *run) takeUp(ctx context.Context, n int64, waiting int, offer func(context.Context, int64) error) error {
+func (r *modelJudge) offerOrSkipVersion(ctx context.Context, n int64, waiting int, offer func(context.Context, int64) error) error {
 	if err := r.runQueuedOrders(ctx); err != nil {
 		return err
 	}
 	if r.backlog.shouldSkip(waiting) {
-		if skipped, err := r.skip(ctx, n, waiting); skipped || err != nil {
+		if skipped, err := r.supersedeUnreadVersion(ctx, n, waiting); skipped || err != nil {
 			return err
 		}
 	}
@@ -70,18 +70,18 @@ func (r *run) takeUp(ctx context.Context, n int64, waiting int, offer func(conte
 	return offer(ctx, n)
 }
 
-// skip supersedes a version without reading it, and reports whether it did. It keeps the versions that the job makes in
+// supersedeUnreadVersion supersedes a version without reading it, and reports whether it did. It keeps the versions that the job makes in
 // its initial backlog for the gate to score, and those that have a decision or come from elsewhere.
-func (r *run) skip(ctx context.Context, n int64, waiting int) (bool, error) {
+func (r *modelJudge) supersedeUnreadVersion(ctx context.Context, n int64, waiting int) (bool, error) {
 	if g := &r.rows.Spec.Gate; !g.Lined() && g.Mode != tidemill.GateOff { // such a gate limits its candidates itself
 		return false, nil
 	}
 	b := r.j.cfg.Bucket
-	v, err := registry.ReadVersionRecord(ctx, b, r.model, n)
+	v, err := registry.ReadVersionMetadata(ctx, b, r.model, n)
 	if err != nil || v.Outside() || v.Lineage != r.job.lineage || slices.Contains(r.job.proofs, v.Cut.Rows()) {
 		return false, ctx.Err() // offering the version reports any other error
 	}
-	next, err := registry.ReadVersionRecord(ctx, b, r.model, n+1)
+	next, err := registry.ReadVersionMetadata(ctx, b, r.model, n+1)
 	if err != nil || next.Outside() || next.Lineage != v.Lineage {
 		return false, ctx.Err()
 	}

@@ -79,11 +79,11 @@ func (j *Judge) Newest(ctx context.Context, model string, n int, evidence bool) 
 		}
 		for _, p := range past {
 			if len(numbers) == 0 || p.Number < numbers[0] || !slices.Contains(numbers, p.Number) {
-				out = append(out, ofPast(p))
+				out = append(out, statusFromSummary(p))
 			}
 		}
 	}
-	now, err := j.versions(ctx, model, numbers, evidence, true)
+	now, err := j.versionStatuses(ctx, model, numbers, evidence, true)
 	out = append(out, now...)
 	if err == nil && len(out) == 0 {
 		err = fmt.Errorf("model %q has no version: %w", model, tidemill.ErrNotFound)
@@ -92,18 +92,18 @@ func (j *Judge) Newest(ctx context.Context, model string, n int, evidence bool) 
 	return out, err
 }
 
-func ofPast(p registry.VersionSummary) VersionStatus {
+func statusFromSummary(p registry.VersionSummary) VersionStatus {
 	return VersionStatus{Version: p.Version, Decision: p.Decision, Withdrawn: p.Withdrawn, Reason: p.Reason, By: p.By}
 }
 
-// versions returns the status of the given versions. newest is true if the last of them is the model's newest.
-func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evidence, newest bool) ([]VersionStatus, error) {
+// versionStatuses returns the status of the given versions. newest is true if the last of them is the model's newest.
+func (j *Judge) versionStatuses(ctx context.Context, model string, numbers []int64, evidence, newest bool) ([]VersionStatus, error) {
 	b := j.cfg.Bucket
 	champs, err := registry.ChampionChain(b, model)
 	if err != nil {
 		return nil, err
 	}
-	last, serves, err := registry.LastChampion(ctx, champs)
+	last, serves, err := registry.LastChampionRecord(ctx, champs)
 	if err != nil && last == 0 {
 		return nil, err
 	}
@@ -115,7 +115,7 @@ func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evi
 	judging, _ := jobrecord.JudgeState(ctx, j.cfg.Sessions, model)
 	var out []VersionStatus
 	for _, n := range numbers {
-		v, err := registry.ReadVersionRecord(ctx, b, model, n)
+		v, err := registry.ReadVersionMetadata(ctx, b, model, n)
 		if err != nil {
 			return nil, err
 		}
@@ -185,7 +185,7 @@ func (j *Judge) Explain(ctx context.Context, model string, version int64) (Expla
 		if err != nil {
 			return Explanation{}, err
 		}
-		last, c, err := registry.LastChampion(ctx, champs)
+		last, c, err := registry.LastChampionRecord(ctx, champs)
 		if err != nil && last == 0 {
 			return Explanation{}, err
 		}
@@ -204,7 +204,7 @@ func (j *Judge) Explain(ctx context.Context, model string, version int64) (Expla
 		}
 		for _, p := range past {
 			if p.Number == version {
-				return Explanation{VersionStatus: ofPast(p)}, nil
+				return Explanation{VersionStatus: statusFromSummary(p)}, nil
 			}
 		}
 		if len(numbers) == 0 {
@@ -212,7 +212,7 @@ func (j *Judge) Explain(ctx context.Context, model string, version int64) (Expla
 		}
 		return Explanation{}, fmt.Errorf("model %q has no version %d; it has %d to %d: %w", model, version, numbers[0], numbers[len(numbers)-1], tidemill.ErrNotFound)
 	}
-	all, err := j.versions(ctx, model, []int64{version}, true, version == numbers[len(numbers)-1])
+	all, err := j.versionStatuses(ctx, model, []int64{version}, true, version == numbers[len(numbers)-1])
 	if err != nil {
 		return Explanation{}, err
 	}
@@ -226,19 +226,19 @@ func (j *Judge) Explain(ctx context.Context, model string, version int64) (Expla
 	if e.Champion, err = registry.LastPromotion(ctx, b, model, version); err != nil {
 		return e, err
 	}
-	if a, err := j.record(ctx, e.Job); err == nil && a.Lineage == e.Lineage {
+	if a, err := j.readJobRecord(ctx, e.Job); err == nil && a.Lineage == e.Lineage {
 		e.Choice = a.Spec.Choice
 	}
 	if m, err := snapshot.ReadVersionManifest(ctx, b, model, version); err == nil {
-		e.Spec = j.withPipes(ctx, m)
+		e.Spec = j.specWithPipes(ctx, m)
 	} else if !retry.IsDataLoss(err) {
 		return e, err
 	}
 	return e, nil
 }
 
-// withPipes returns a version's spec with the pipes that its replicas follow.
-func (j *Judge) withPipes(ctx context.Context, m *snapshot.VersionManifest) *tidemill.Spec {
+// specWithPipes returns a version's spec with the pipes that its replicas follow.
+func (j *Judge) specWithPipes(ctx context.Context, m *snapshot.VersionManifest) *tidemill.Spec {
 	if j.cfg.WithPipes == nil || !m.Spec.Remembers() || len(m.Spec.Stream.Pipes) > 0 || m.Spec.Stream.Kafka != nil {
 		return &m.Spec
 	}
@@ -250,8 +250,8 @@ func (j *Judge) withPipes(ctx context.Context, m *snapshot.VersionManifest) *tid
 	return j.cfg.WithPipes(ctx, &m.Spec, l.Info.Schema)
 }
 
-// record reads a job's record.
-func (j *Judge) record(ctx context.Context, job string) (tidemill.Assignment, error) {
+// readJobRecord reads a job's record.
+func (j *Judge) readJobRecord(ctx context.Context, job string) (tidemill.Assignment, error) {
 	var a tidemill.Assignment
 	e, err := j.cfg.Records.Get(ctx, wire.JobPrefix+job)
 	if err == nil {

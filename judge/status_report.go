@@ -112,7 +112,7 @@ func (j *Judge) Contenders(ctx context.Context, model string) ([]wire.Contender,
 // Measured returns the contenders of the models that this process judges.
 func (j *Judge) Measured() []wire.Contender {
 	var out []wire.Contender
-	for _, r := range j.running() {
+	for _, r := range j.activeModelJudges() {
 		if c := r.report.contenders.Load(); c != nil {
 			out = append(out, *c...)
 		}
@@ -123,7 +123,7 @@ func (j *Judge) Measured() []wire.Contender {
 // Drifting returns the drift alarms of the models that this process judges, by model.
 func (j *Judge) Drifting() map[string][]wire.Notice {
 	out := map[string][]wire.Notice{}
-	for _, r := range j.running() {
+	for _, r := range j.activeModelJudges() {
 		if notices := r.rows.Notices(); len(notices) > 0 {
 			out[r.model] = notices
 		}

@@ -16,16 +16,16 @@ import (
 // repeatReason is the reason under which dropped duplicates are counted in Record.LeftOut.
 const repeatReason = tidemill.Repeated
 
-// idPlan returns the windowed count per id that detects duplicate rows, or nil if the pipe keeps duplicates.
-func (r *Reads) idPlan(topic *arrow.Schema) (*windowed.Plan, error) {
+// dedupWindowPlan returns the windowed count per id that detects duplicate rows, or nil if the pipe keeps duplicates.
+func (r *Reads) dedupWindowPlan(topic *arrow.Schema) (*windowed.Plan, error) {
 	if r.Dedup == nil {
 		return nil, nil
 	}
-	return windowed.CompileIDs(*r.spec(), tidemill.DedupSpec(*r.Dedup), topic)
+	return windowed.CompileDedupPlan(*r.spec(), tidemill.DedupSpec(*r.Dedup), topic)
 }
 
-// dedup validates the options that drop repeats, and adds them to the record.
-func (s *submission) dedup() error {
+// checkDedupOptions validates the options that drop repeats, and adds them to the record.
+func (s *submission) checkDedupOptions() error {
 	if s.stmt.Dedup == "" {
 		return nil
 	}
@@ -41,7 +41,7 @@ func (s *submission) dedup() error {
 		return s.stmt.ErrorAt(sql.AtDedupWithin, fmt.Sprintf("a window of %s cannot be divided into tiles", windowed.Span(s.stmt.DedupWithin)), "write "+windowed.Span(near))
 	}
 	r.Dedup = &Dedup{Column: f.Name, Within: s.stmt.DedupWithin}
-	if _, err := r.idPlan(s.info.Schema); err != nil {
+	if _, err := r.dedupWindowPlan(s.info.Schema); err != nil {
 		return s.stmt.ErrorAt(sql.AtDedup, err.Error(), "")
 	}
 	if s.info.Partitions > 1 {
@@ -50,11 +50,11 @@ func (s *submission) dedup() error {
 	return nil
 }
 
-// noRows is a row filter for windowed aggregates (windowState.without) that excludes no row.
-func noRows(arrow.RecordBatch) ([]int, error) { return nil, nil }
+// excludeNoRows is a row filter for windowed aggregates (windowState.without) that excludes no row.
+func excludeNoRows(arrow.RecordBatch) ([]int, error) { return nil, nil }
 
 // findDuplicates counts the ids of the rows of b, and returns the indices of the duplicates in ascending order. m must use
-// the plan that idPlan returns.
+// the plan that dedupWindowPlan returns.
 func (m *windowState) findDuplicates(b tidemill.Batch) (repeats []int, err error) {
 	columns, err := m.addAndCompute(b)
 	if err != nil {

@@ -11,12 +11,12 @@
 //	pipes.go         the pipes that run in this process, and commands to them
 //	submit.go        checks a statement against its topics and creates a Record
 //	record.go        the cluster's record of a pipe
-//	run.go           runs one pipe
+//	pipe_runner.go           runs one pipe
 //	lane.go          one partition: read, transform, append
 //	query.go         the transformation of rows
 //	windowed.go      windowed aggregates as of the lane's position in the log
-//	champions.go     predictions by the serving version
+//	champion_cache.go     predictions by the serving version
 //	dedup.go         drops rows whose id has come before
 //	label_join.go    delayed labels from another topic
-//	waiting_size.go  the disk space used while waiting for labels
+//	label_wait_estimate.go  the disk space used while waiting for labels
 package pipe

@@ -11,10 +11,10 @@ import (
 	"github.com/tidemill/tidemill/internal/sql"
 )
 
-// lowerRules lowers the pipe's edition of the rules to the newest one that all members know. Members without
+// lowerEditionForCluster lowers the pipe's edition of the rules to the newest one that all members know. Members without
 // edition.PipeEditions run no new pipe, so an edition below that would only make the pipe's windows worse.
-func (s *submission) lowerRules(ctx context.Context) (err error) {
-	if s.oldest, err = jobrecord.OldestMembers(ctx, s.t.cfg.Sessions); err != nil {
+func (s *submission) lowerEditionForCluster(ctx context.Context) (err error) {
+	if s.oldest, err = jobrecord.FindOldestRelease(ctx, s.t.cfg.Sessions); err != nil {
 		return err
 	}
 	if s.oldest.LacksCapability(edition.PipeEditions) {
@@ -27,9 +27,9 @@ func (s *submission) lowerRules(ctx context.Context) (err error) {
 	return nil
 }
 
-// checkRules adds a note if a new pipe has a lowered edition. A pipe that continues an earlier one keeps that pipe's
+// noteLoweredEdition adds a note if a new pipe has a lowered edition. A pipe that continues an earlier one keeps that pipe's
 // edition, and is refused if a member does not know it.
-func (s *submission) checkRules() error {
+func (s *submission) noteLoweredEdition() error {
 	rules, older := s.rec.Reads.Rules, strings.Join(s.oldest.Members, ", ")
 	switch {
 	case !s.oldest.KnowsEdition(rules):

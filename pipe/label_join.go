@@ -32,7 +32,7 @@ type labelJoiner struct {
 	topic   source.Topic // topic that holds the labels
 	offsets []int64      // the pipe's start offsets in the source topic
 	bounded bool
-	zone    *zone.Clock // zone of local times in both topics; nil means UTC
+	zone    *zone.Converter // zone of local times in both topics; nil means UTC
 
 	// These fields belong to the goroutine that calls run.
 	next   tidemill.Cut // the offsets of the next labels to read
@@ -95,9 +95,9 @@ func (s *labelJoiner) eventTimes(ctx context.Context, p int, from, end int64) (a
 	return all, nil
 }
 
-// labelStart returns the offsets at which to start reading the label topic, so that all source rows from the given
+// labelTopicStartOffsets returns the offsets at which to start reading the label topic, so that all source rows from the given
 // offsets on find their labels. It then moves each result back by a number of labels that the callback chooses.
-func (s *labelJoiner) labelStart(ctx context.Context, cut tidemill.Cut, earlier func(partitions int) int64) (tidemill.Cut, error) {
+func (s *labelJoiner) labelTopicStartOffsets(ctx context.Context, cut tidemill.Cut, earlier func(partitions int) int64) (tidemill.Cut, error) {
 	oldest := time.Now().UnixMilli() - s.l.Within.Milliseconds() // rows that have not arrived yet may have times in the past
 	info, err := s.from.Info(ctx)
 	if err != nil {
@@ -160,7 +160,7 @@ func (s *labelJoiner) run(ctx context.Context, cut tidemill.Cut) error {
 // label that was appended before those rows. cut is the position at which this process started.
 func (s *labelJoiner) poll(ctx context.Context, cut tidemill.Cut) (err error) {
 	if s.next == nil {
-		if s.next, err = s.labelStart(ctx, cut, func(partitions int) int64 { return max(retainedRows, int64(historyRows/partitions)) }); err != nil {
+		if s.next, err = s.labelTopicStartOffsets(ctx, cut, func(partitions int) int64 { return max(retainedRows, int64(historyRows/partitions)) }); err != nil {
 			return err
 		}
 	}
@@ -170,7 +170,7 @@ func (s *labelJoiner) poll(ctx context.Context, cut tidemill.Cut) (err error) {
 	}
 	for p, end := range info.Next {
 		if p >= len(s.seen) || s.seen[p] != end {
-			if err := s.readEnds(ctx, p, info.First[p], end); err != nil {
+			if err := s.readFirstAndLastTimes(ctx, p, info.First[p], end); err != nil {
 				return err
 			}
 		}
@@ -201,8 +201,8 @@ func (s *labelJoiner) poll(ctx context.Context, cut tidemill.Cut) (err error) {
 	return nil
 }
 
-// readEnds passes the times of a partition's first and last rows to the join.
-func (s *labelJoiner) readEnds(ctx context.Context, p int, first, end int64) error {
+// readFirstAndLastTimes passes the times of a partition's first and last rows to the join.
+func (s *labelJoiner) readFirstAndLastTimes(ctx context.Context, p int, first, end int64) error {
 	n := int64(join.ClockRows)
 	if s.bounded {
 		n = chunkRows // the row with the latest time need not be among the very last rows
@@ -223,8 +223,8 @@ func (s *labelJoiner) readEnds(ctx context.Context, p int, first, end int64) err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.join.AddTail(p, tail)
-	if t, n := join.Median(head); n > 2 {
+	s.join.AddLatestEventTimes(p, tail)
+	if t, n := join.MedianTime(head); n > 2 {
 		s.join.Begin(t)
 	}
 	return nil
@@ -255,7 +255,7 @@ func (s *labelJoiner) add(p int, b tidemill.Batch) error {
 
 // joinResult is the outcome of the join for the first rows of a batch.
 type joinResult struct {
-	verdicts []join.Verdict // one verdict per row; never join.Wait
+	verdicts []join.EventVerdict // one verdict per row; never join.Wait
 	labels   []float64
 }
 
@@ -275,7 +275,7 @@ func (s *labelJoiner) awaitJoinResult(ctx context.Context, p int, b tidemill.Bat
 		for ; n > 0 && b.Offset(n-1) >= seen; known = n {
 			n--
 		}
-		if out.verdicts = s.join.Decide(p, times[:known], n, next >= seen); len(out.verdicts) > 0 {
+		if out.verdicts = s.join.DecideEvents(p, times[:known], n, next >= seen); len(out.verdicts) > 0 {
 			out.labels, err = s.join.Labels.EventLabels(key, own[:len(out.verdicts)])
 		}
 		s.blocked[p] = len(out.verdicts) == 0
@@ -358,8 +358,8 @@ func (s *labelJoiner) firstTime() *int64 {
 	return nil
 }
 
-// waiting reports whether the rows of partition p are waiting for their labels.
-func (s *labelJoiner) waiting(p int) bool {
+// isWaitingForLabels reports whether the rows of partition p are waiting for their labels.
+func (s *labelJoiner) isWaitingForLabels(p int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.blocked[p]
@@ -367,7 +367,7 @@ func (s *labelJoiner) waiting(p int) bool {
 
 // retain makes the label topic keep the labels that a process would need to resume at cut.
 func (s *labelJoiner) retain(ctx context.Context, cut tidemill.Cut) error {
-	from, err := s.labelStart(ctx, cut, func(int) int64 { return retainedRows })
+	from, err := s.labelTopicStartOffsets(ctx, cut, func(int) int64 { return retainedRows })
 	if err != nil {
 		return err
 	}

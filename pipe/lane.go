@@ -91,7 +91,7 @@ func (l *lane) lastAppendedOffset(ctx context.Context, target int) (int64, error
 	if err != nil || key == "" {
 		return 0, err
 	}
-	_, n, err := source.ParseKey(key)
+	_, n, err := source.SplitAppendKey(key)
 	return n, err
 }
 
@@ -103,7 +103,7 @@ func (l *lane) step(ctx context.Context) (over bool, err error) {
 	case core.End:
 		return true, nil
 	case core.Fetch:
-		ev, err = l.fetch(ctx)
+		ev, err = l.readAndTransform(ctx)
 	case core.Append:
 		ev, err = l.append(ctx)
 	}
@@ -126,8 +126,8 @@ func (l *lane) step(ctx context.Context) (over bool, err error) {
 	return l.todo.Kind == core.End, nil
 }
 
-// fetch reads a batch and transforms it into the parts to append.
-func (l *lane) fetch(ctx context.Context) (core.Event, error) {
+// readAndTransform reads a batch and transforms it into the parts to append.
+func (l *lane) readAndTransform(ctx context.Context) (core.Event, error) {
 	if l.held == nil && l.rest != nil {
 		l.held, l.rest = l.rest, nil
 	}
@@ -169,7 +169,7 @@ func (l *lane) fetch(ctx context.Context) (core.Event, error) {
 	ev := core.Event{Kind: core.Read, Range: l.held.Range}
 	if m.rows != nil {
 		defer m.rows.Release()
-		if ev.Parts, err = l.splitParts(m); err != nil {
+		if ev.Parts, err = l.splitOutputForAppends(m); err != nil {
 			l.releaseParts()
 			return core.Event{}, err
 		}
@@ -190,8 +190,8 @@ func (l *lane) awaitLabels(ctx context.Context) (out joinResult, err error) {
 		return out, err
 	}
 	n := len(out.verdicts)
-	if l.joiner.bounded && l.remainder == nil && slices.ContainsFunc(out.verdicts, func(v join.Verdict) bool { return v != join.Write }) {
-		r, err := l.joiner.findUnwritableTail(ctx, l.p, all.Range.First, l.q.rec.Reads.End[l.p], l.transformer.where.Excluded)
+	if l.joiner.bounded && l.remainder == nil && slices.ContainsFunc(out.verdicts, func(v join.EventVerdict) bool { return v != join.Write }) {
+		r, err := l.joiner.findUnwritableTail(ctx, l.p, all.Range.First, l.q.rec.Reads.End[l.p], l.transformer.where.ExcludedRows)
 		if err != nil {
 			return out, err
 		}
@@ -213,8 +213,8 @@ func (l *lane) awaitLabels(ctx context.Context) (out joinResult, err error) {
 	return out, nil
 }
 
-// splitParts splits the output rows by target partition, and then into parts that are small enough for one append.
-func (l *lane) splitParts(m output) (parts []core.Part, err error) {
+// splitOutputForAppends splits the output rows by target partition, and then into parts that are small enough for one append.
+func (l *lane) splitOutputForAppends(m transformedBatch) (parts []core.Part, err error) {
 	targets := make([][]int, l.q.rec.Fills.Partitions)
 	if l.q.dealer != nil {
 		targets = l.q.dealer.PartitionRows(m.rows)

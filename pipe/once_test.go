@@ -78,11 +78,11 @@ func nameIsFree(context.Context, string) error { return nil }
 func (w *world) submit(statement string) *Record {
 	w.Helper()
 	p := New(w.cfg)
-	st, _, err := p.Submit(w.Context(), &wire.PipeOrder{SQL: []byte(statement), File: "pipe.sql"}, nameIsFree)
+	st, _, err := p.Submit(w.Context(), &wire.StartPipeRequest{SQL: []byte(statement), File: "pipe.sql"}, nameIsFree)
 	if err != nil {
 		w.Fatal(err)
 	}
-	rec, _, err := p.read(w.Context(), st.Name)
+	rec, _, err := p.readRecord(w.Context(), st.Name)
 	if err != nil {
 		w.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func TestOnceInOrder(t *testing.T) {
 	seed, runs := testrun.Seed(t), testrun.Size(15, 2000)
 	var files []*snapshot.VersionFiles
 	for n := range 3 {
-		files = append(files, predicttest.Files(t, "m", int64(n+1)))
+		files = append(files, predicttest.VersionFiles(t, "m", int64(n+1)))
 	}
 	appends, failures := 0, 0
 	for i := range runs {

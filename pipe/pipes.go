@@ -38,7 +38,7 @@ type Config struct {
 	// Isolator runs engines that may crash their process. If it is nil, all engines run in this process.
 	Isolator engine.IsolatedCompiler
 	// Tables shares large tables with the other roles of the process; nil shares them only among the pipes.
-	Tables *snapshot.Cache
+	Tables *snapshot.TableCache
 	// Note stores an event in a pipe's history, which users can list. If it is nil, events are only logged.
 	Note func(ctx context.Context, pipe, kind, what string) error
 }
@@ -77,7 +77,7 @@ type pipeState struct {
 // New returns a Pipes. No pipe runs until Run is called.
 func New(cfg Config) *Pipes {
 	return &Pipes{
-		cfg: cfg, log: cfg.Logger, score: &championCache{store: cfg.Bucket, source: cfg.Source, tables: cmp.Or(cfg.Tables, new(snapshot.Cache)), isolator: cfg.Isolator, log: cfg.Logger, slots: map[string]*championSlot{}},
+		cfg: cfg, log: cfg.Logger, score: &championCache{store: cfg.Bucket, source: cfg.Source, tables: cmp.Or(cfg.Tables, new(snapshot.TableCache)), isolator: cfg.Isolator, log: cfg.Logger, slots: map[string]*championSlot{}},
 		pipes: map[string]*pipeState{}, members: jobrecord.Roster{}, ended: make(chan string),
 	}
 }
@@ -180,7 +180,7 @@ func (t *Pipes) applyRecord(name string, e lease.Entry) {
 	if e.Deleted {
 		return
 	}
-	rec, err := decode(e.Value)
+	rec, err := decodeRecord(e.Value)
 	if err != nil {
 		t.log.Error("cannot decode a pipe's record; this node will not run the pipe", "key", e.Key, "err", err)
 		return
@@ -209,10 +209,10 @@ func (t *Pipes) reconcile(ctx context.Context, runs *sync.WaitGroup, name string
 	default:
 		rctx, stop := context.WithCancel(ctx)
 		k.runs, k.stop = want, stop
-		r := &run{t: t, rec: k.rec, log: t.log.With("pipe", name)}
+		r := &pipeRunner{t: t, rec: k.rec, log: t.log.With("pipe", name)}
 		runs.Go(func() {
 			defer stop()
-			r.serve(rctx)
+			r.acquireLeaseAndRun(rctx)
 			select {
 			case t.ended <- name:
 			case <-ctx.Done():
@@ -246,20 +246,20 @@ func (t *Pipes) logEvent(pipe, kind, what string) {
 	})
 }
 
-// read returns the record of a pipe and its revision.
-func (t *Pipes) read(ctx context.Context, name string) (*Record, uint64, error) {
+// readRecord returns the record of a pipe and its revision.
+func (t *Pipes) readRecord(ctx context.Context, name string) (*Record, uint64, error) {
 	e, err := t.cfg.Records.Get(ctx, recordKey(name))
 	if err != nil {
 		return nil, 0, err
 	}
-	rec, err := decode(e.Value)
+	rec, err := decodeRecord(e.Value)
 	return rec, e.Revision, err
 }
 
 // updateRecord updates a record by compare-and-set, and retries if another process updated it first.
 func (t *Pipes) updateRecord(ctx context.Context, name string, f func(*Record) error) error {
 	for {
-		rec, revision, err := t.read(ctx, name)
+		rec, revision, err := t.readRecord(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -288,7 +288,7 @@ func (t *Pipes) List(ctx context.Context) ([]wire.PipeStatus, error) {
 	}
 	out := make([]wire.PipeStatus, 0, len(records))
 	for _, e := range records {
-		rec, err := decode(e.Value)
+		rec, err := decodeRecord(e.Value)
 		if err != nil {
 			out = append(out, wire.PipeStatus{Name: strings.TrimPrefix(e.Key, wire.PipePrefix), Trouble: err.Error()})
 			continue
@@ -305,7 +305,7 @@ func (t *Pipes) List(ctx context.Context) ([]wire.PipeStatus, error) {
 
 // Get returns a pipe's status, or tidemill.ErrNotFound.
 func (t *Pipes) Get(ctx context.Context, name string) (wire.PipeStatus, error) {
-	rec, _, err := t.read(ctx, name)
+	rec, _, err := t.readRecord(ctx, name)
 	if err != nil {
 		return wire.PipeStatus{}, err
 	}
@@ -393,7 +393,7 @@ func (t *Pipes) releaseRetention(ctx context.Context, rec *Record) {
 // Delete removes the record of an ended pipe. The rows that the pipe has written are kept.
 func (t *Pipes) Delete(ctx context.Context, name string, dry bool) error {
 	for {
-		rec, revision, err := t.read(ctx, name)
+		rec, revision, err := t.readRecord(ctx, name)
 		if err != nil {
 			return err
 		}

@@ -39,7 +39,7 @@ func (s *submission) checkQualify(selected *arrow.Schema) error {
 }
 
 // applyQualify removes from m the rows for which QUALIFY is not true. They were computed from the rows kept of source.
-func (h *transformer) applyQualify(m *output, source arrow.RecordBatch, kept []int) error {
+func (h *transformer) applyQualify(m *transformedBatch, source arrow.RecordBatch, kept []int) error {
 	selected := m.rows
 	defer selected.Release()
 	m.rows = nil
@@ -54,7 +54,7 @@ func (h *transformer) applyQualify(m *output, source arrow.RecordBatch, kept []i
 	}
 	all := array.NewRecordBatch(schema, columns, selected.NumRows())
 	defer all.Release()
-	out, err := h.qualify.Excluded(all)
+	out, err := h.qualify.ExcludedRows(all)
 	if err != nil {
 		return err
 	}

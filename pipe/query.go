@@ -58,7 +58,7 @@ func compile(rec *Record) (*query, error) {
 			return nil, err
 		}
 	}
-	if q.ids, err = rec.Reads.idPlan(topic); err != nil {
+	if q.ids, err = rec.Reads.dedupWindowPlan(topic); err != nil {
 		return nil, err
 	}
 	for _, it := range rec.Select {
@@ -67,7 +67,7 @@ func compile(rec *Record) (*query, error) {
 		}
 	}
 	if rec.Fills.Key != "" {
-		d, err := produce.NewDealer(q.schema, rec.Fills.Partitions, rec.Fills.Key)
+		d, err := produce.NewPartitioner(q.schema, rec.Fills.Partitions, rec.Fills.Key)
 		if err != nil {
 			return nil, err
 		}
@@ -101,7 +101,7 @@ type modelState struct {
 }
 
 func newTransformer(q *query, p, of int, topic source.Topic, score *championCache, past *snapshotWindows) *transformer {
-	h := &transformer{q: q, p: p, partitions: of, topic: topic, score: score, snapshots: past, where: q.computed.NewMaker(), qualify: q.qualify.NewMaker(), models: map[string]*modelState{}}
+	h := &transformer{q: q, p: p, partitions: of, topic: topic, score: score, snapshots: past, where: q.computed.NewEvaluator(), qualify: q.qualify.NewEvaluator(), models: map[string]*modelState{}}
 	h.first = func(ctx context.Context) (int64, error) {
 		info, err := topic.Info(ctx)
 		if err != nil || p >= len(info.First) {
@@ -112,8 +112,8 @@ func newTransformer(q *query, p, of int, topic source.Topic, score *championCach
 	return h
 }
 
-// output is the result of transforming one batch.
-type output struct {
+// transformedBatch is the result of transforming one batch.
+type transformedBatch struct {
 	rows       arrow.RecordBatch // rows to append; nil if there are none
 	offsets    []int64
 	versions   map[string]int64 // version that scored the rows, by model
@@ -123,13 +123,13 @@ type output struct {
 
 // transform computes the output rows for b. The caller keeps ownership of b, and may pass the same batch again. labels
 // is empty for a pipe without a label join.
-func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels joinResult) (m output, err error) {
+func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels joinResult) (m transformedBatch, err error) {
 	if b.Rows.NumRows() == 0 { // the batch covers only a gap in the offsets
 		for _, x := range h.models {
 			x.windows.skip(b.Range)
 		}
 		h.own.skip(b.Range)
-		return output{}, nil
+		return transformedBatch{}, nil
 	}
 	pinned := map[string]*version{}
 	defer func() {
@@ -151,23 +151,23 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 	for _, name := range h.q.models {
 		v, err := h.score.pin(ctx, name)
 		if err != nil {
-			return output{}, err
+			return transformedBatch{}, err
 		}
 		pinned[name], m.versions[name] = v, v.number
 	}
 	own, repeats, err := h.windowedColumns(ctx, b)
 	if err != nil {
-		return output{}, err
+		return transformedBatch{}, err
 	}
 	defer releaseArrays(own)
 	for _, name := range h.q.models {
-		if err := h.advanceModel(ctx, name, pinned[name], b); err != nil {
-			return output{}, err
+		if err := h.advanceModelWindows(ctx, name, pinned[name], b); err != nil {
+			return transformedBatch{}, err
 		}
 	}
-	out, err := h.where.Excluded(b.Rows)
+	out, err := h.where.ExcludedRows(b.Rows)
 	if err != nil {
-		return output{}, err
+		return transformedBatch{}, err
 	}
 	kept := make([]int, 0, int(b.Rows.NumRows())-len(out))
 	m.leftOut = map[string]int64{}
@@ -197,7 +197,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 		m.offsets = append(m.offsets, b.Offset(i))
 	}
 	if len(kept) == 0 {
-		return output{leftOut: m.leftOut}, nil
+		return transformedBatch{leftOut: m.leftOut}, nil
 	}
 	m.rows, m.notNumbers, err = h.project(ctx, b.Rows, own, kept, m.offsets, results)
 	if err == nil && h.q.rec.Qualify != "" {
@@ -208,9 +208,9 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels jo
 
 // windowedColumns returns the statement's windowed columns for all rows of b, and the indices of the rows that are repeats.
 func (h *transformer) windowedColumns(ctx context.Context, b tidemill.Batch) (columns []arrow.Array, repeats []int, err error) {
-	plan, without := h.q.windows, h.where.Excluded
+	plan, without := h.q.windows, h.where.ExcludedRows
 	if plan == nil {
-		plan, without = h.q.ids, noRows
+		plan, without = h.q.ids, excludeNoRows
 	}
 	if plan == nil {
 		return nil, nil, nil
@@ -234,8 +234,8 @@ func releaseArrays(all []arrow.Array) {
 	}
 }
 
-// advanceModel brings a model's windowed aggregates up to date through b, and stores their values for the rows of b.
-func (h *transformer) advanceModel(ctx context.Context, name string, v *version, b tidemill.Batch) (err error) {
+// advanceModelWindows brings a model's windowed aggregates up to date through b, and stores their values for the rows of b.
+func (h *transformer) advanceModelWindows(ctx context.Context, name string, v *version, b tidemill.Batch) (err error) {
 	x := h.models[name]
 	if x == nil {
 		x = &modelState{}
@@ -243,12 +243,12 @@ func (h *transformer) advanceModel(ctx context.Context, name string, v *version,
 	}
 	if x.v != v {
 		plan := v.model.WindowPlan()
-		if followsLabels(v.model.Spec(), &h.q.spec.Stream) {
+		if readsLabelsFromModelTopic(v.model.Spec(), &h.q.spec.Stream) {
 			if _, plan, err = plan.Split(); err != nil {
 				return err
 			}
 		}
-		x.v, x.plan, x.scorer, x.times = v, plan, v.model.NewScorer(), evaluator.NewTimes(v.model.Spec(), v.model.Schema(), h.q.input)
+		x.v, x.plan, x.scorer, x.times = v, plan, v.model.NewScorer(), evaluator.NewTimeConverter(v.model.Spec(), v.model.Schema(), h.q.input)
 	}
 	plan := x.plan
 	if !plan.HasAggregates() {
@@ -258,7 +258,7 @@ func (h *transformer) advanceModel(ctx context.Context, name string, v *version,
 	if x.windows == nil || x.windows.next != b.Range.First || x.windowsKey != v.windowsKey {
 		excluded := func(rows arrow.RecordBatch) ([]int, error) {
 			var out []int
-			for _, bad := range plan.Excluded(rows) {
+			for _, bad := range plan.RowsExcludedByCondition(rows) {
 				out = append(out, bad.Row)
 			}
 			return out, nil
@@ -307,7 +307,7 @@ func (h *transformer) restoreWindowsAt(ctx context.Context, m *windowState, of, 
 		}
 	}
 	if plan == h.q.windows && h.q.ids != nil {
-		if m.ids, err = h.restoreWindowsAt(ctx, &windowState{plan: h.q.ids, without: noRows}, "", "", m.next); err != nil {
+		if m.ids, err = h.restoreWindowsAt(ctx, &windowState{plan: h.q.ids, without: excludeNoRows}, "", "", m.next); err != nil {
 			return nil, err
 		}
 	}
@@ -446,7 +446,7 @@ func (s *predictedRows) column(output string, t arrow.DataType) (arrow.Array, er
 	if s.v.constant != nil {
 		scorer = nil
 	}
-	if _, err := predict.OutputType(m.Spec(), output); err != nil && !predict.IsQuantile(output) {
+	if _, err := predict.OutputType(m.Spec(), output); err != nil && !predict.IsQuantileOutput(output) {
 		return nil, tidemill.Invalid("version %d has no output %s", "submit the pipe again, into another topic", m.Version().Number, output)
 	}
 	good, err := m.Output(scorer, output, s.rows, s.answers)
@@ -495,14 +495,14 @@ func (h *transformer) predict(ctx context.Context, x *modelState, few arrow.Reco
 		input = array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, few.NumRows())
 		defer input.Release()
 	}
-	if followsLabels(m.Spec(), &h.q.spec.Stream) {
-		if input, err = h.score.addLabels(ctx, x.v, input); err != nil {
+	if readsLabelsFromModelTopic(m.Spec(), &h.q.spec.Stream) {
+		if input, err = h.score.addLabelWindows(ctx, x.v, input); err != nil {
 			return nil, err
 		}
 		defer input.Release()
 	}
 
-	input = h.withCounted(m, input, offsets)
+	input = h.withAlreadySeenColumn(m, input, offsets)
 	defer input.Release()
 	out := &predictedRows{modelState: x, n: int(few.NumRows()), bad: m.Features().Check(input, false)}
 	out.rows = feature.DropRows(input, out.bad)

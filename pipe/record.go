@@ -53,7 +53,7 @@ type Record struct {
 	// NotNumbers is the approximate number of values per column that are missing because the computed result was not a
 	// number.
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
-	// LeftOut is the approximate number of rows before Cut that were not written, by reason (see wire.DescribeLeftOut).
+	// LeftOut is the approximate number of rows before Cut that were not written, by reason (see wire.DescribeOmittedRows).
 	LeftOut map[string]int64 `json:"left_out,omitempty"`
 	// Remainder counts the rows after Cut that a finished pipe with an end could not label. It uses the same reasons as
 	// LeftOut.
@@ -195,8 +195,8 @@ func (r *Record) appendKeyPrefix(partition int) string {
 	return fmt.Sprintf("pipe:%s:%016x/%d", r.Name, h.Sum64(), partition)
 }
 
-// decode parses a record that was written by this release or an earlier one.
-func decode(data []byte) (*Record, error) {
+// decodeRecord parses a record that was written by this release or an earlier one.
+func decodeRecord(data []byte) (*Record, error) {
 	r := new(Record)
 	if err := json.Unmarshal(data, r); err != nil {
 		return nil, fmt.Errorf("the record of a pipe: %w: %w", tidemill.ErrCorrupt, err)

@@ -59,7 +59,7 @@ type submission struct {
 // Submit validates a statement against its topics and models, and starts the pipe. It creates the target topic if
 // necessary, and returns the pipe's status and notes for the user. Errors point to the faulty part of the statement.
 // The callback free must return an error if a job has the pipe's name. Calls must not be concurrent.
-func (t *Pipes) Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error) {
+func (t *Pipes) Submit(ctx context.Context, o *wire.StartPipeRequest, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error) {
 	s := submission{t: t}
 	var err error
 	if s.stmt, err = sql.TranslatePipe(o.SQL, o.File); err != nil {
@@ -72,11 +72,11 @@ func (t *Pipes) Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx con
 	return statusOf(s.rec, nil), s.notes, nil
 }
 
-func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (err error) {
+func (s *submission) check(ctx context.Context, o *wire.StartPipeRequest, free func(ctx context.Context, name string) error) (err error) {
 	if s.doc, err = spec.Parse(s.stmt.YAML, o.File); err != nil {
 		return s.stmt.RemapError(err)
 	}
-	if err := s.lowerRules(ctx); err != nil {
+	if err := s.lowerEditionForCluster(ctx); err != nil {
 		return err
 	}
 	s.spec = s.doc.Spec
@@ -91,7 +91,7 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if err := snapshot.CheckName("pipe", s.rec.Name); err != nil {
 		return s.stmt.ErrorAt(sql.AtName, err.Error(), "")
 	}
-	was, revision, err := s.t.read(ctx, s.rec.Name)
+	was, revision, err := s.t.readRecord(ctx, s.rec.Name)
 	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
 		return err
 	}
@@ -105,7 +105,7 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 		s.spec.Rules = was.Reads.Rules
 	}
 	selected, all := s.stmt.SelectedColumns()
-	kafka, notes, err := source.CompletePipe(ctx, s.t.cfg.Source, s.spec, selected, all)
+	kafka, notes, err := source.CompletePipeKafkaSpec(ctx, s.t.cfg.Source, s.spec, selected, all)
 	s.spec.Rules = s.rec.Reads.Rules
 	if err == nil {
 		s.spec.Stream.Kafka, s.rec.Reads.Stream.Kafka, s.notes = kafka, kafka, append(s.notes, notes...)
@@ -138,10 +138,10 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if err := s.prepareTarget(ctx, schema); err != nil {
 		return err
 	}
-	if err := s.continuePrevious(was); err != nil {
+	if err := s.startAfterPreviousPipe(was); err != nil {
 		return err
 	}
-	if err := s.checkRules(); err != nil {
+	if err := s.noteLoweredEdition(); err != nil {
 		return err
 	}
 	if err := ctx.Err(); err != nil {
@@ -187,7 +187,7 @@ func (s *submission) undo(ctx context.Context) {
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), undoWithin)
 	defer stop()
 	// A write that reported an error may still have started the pipe.
-	if now, _, err := s.t.read(ctx, s.rec.Name); !errors.Is(err, tidemill.ErrNotFound) && (err != nil || !tidemill.JobOver(now.State)) {
+	if now, _, err := s.t.readRecord(ctx, s.rec.Name); !errors.Is(err, tidemill.ErrNotFound) && (err != nil || !tidemill.JobOver(now.State)) {
 		return
 	}
 	if s.held {
@@ -220,13 +220,13 @@ func (s *submission) store(ctx context.Context, was *Record, revision uint64) er
 			return err
 		}
 		lineage := was.Lineage
-		if was, revision, err = s.t.read(ctx, s.rec.Name); err != nil {
+		if was, revision, err = s.t.readRecord(ctx, s.rec.Name); err != nil {
 			return err
 		}
 		if was.Lineage != lineage {
 			return fmt.Errorf("pipe %s was just submitted by another client: %w", was.Name, tidemill.ErrExists)
 		}
-		if err := s.continuePrevious(was); err != nil {
+		if err := s.startAfterPreviousPipe(was); err != nil {
 			return err
 		}
 	}
@@ -258,7 +258,7 @@ func (s *submission) checkSource(ctx context.Context, untilEnd bool) (err error)
 	if untilEnd || s.spec.Train.UntilEnd {
 		r.End = s.info.Next.Clone()
 	}
-	if err := s.dedup(); err != nil {
+	if err := s.checkDedupOptions(); err != nil {
 		return err
 	}
 	if !s.spec.Remembers() {
@@ -282,7 +282,7 @@ func (s *submission) checkSource(ctx context.Context, untilEnd bool) (err error)
 // checkPartitioning rejects a topic whose partitioning splits the keys of the windowed aggregates, or whose texts are
 // too long for them. locate adds the position in the statement to the error.
 func (s *submission) checkPartitioning(ctx context.Context, plan *windowed.Plan, locate func(*tidemill.InputError) error) error {
-	if s.info.Partitions == 1 && !plan.KeepsText() {
+	if s.info.Partitions == 1 && !plan.StoresTextValues() {
 		return nil
 	}
 	seen := plan.NewKeySpreadDetector(s.info.Name)
@@ -292,8 +292,8 @@ func (s *submission) checkPartitioning(ctx context.Context, plan *windowed.Plan,
 		if bad == nil {
 			bad = seen.Observe(p, rows)
 		}
-		if bad == nil && plan.KeepsText() {
-			bad = plan.CheckTexts(rows)
+		if bad == nil && plan.StoresTextValues() {
+			bad = plan.CheckTextLengths(rows)
 		}
 	})
 	if in := (*tidemill.InputError)(nil); errors.As(bad, &in) {
@@ -312,7 +312,7 @@ func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) 
 	var fields []arrow.Field
 	add := func(i int, it Item, t arrow.DataType) error {
 		if slices.ContainsFunc(fields, func(f arrow.Field) bool { return f.Name == it.Name }) {
-			return s.stmt.WrongItem(i, fmt.Sprintf("column %q is there already", it.Name), "give one of them another name")
+			return s.stmt.ErrorAtSelectItem(i, fmt.Sprintf("column %q is there already", it.Name), "give one of them another name")
 		}
 		s.rec.Select = append(s.rec.Select, it)
 		f := arrow.Field{Name: it.Name, Type: t, Nullable: true}
@@ -334,7 +334,7 @@ func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) 
 		case it.Column != "":
 			f, ferr := findColumn(topic, it.Column)
 			if ferr != "" {
-				return nil, s.stmt.WrongItem(i, fmt.Sprintf("topic %s has no column %q", s.info.Name, it.Column), ferr)
+				return nil, s.stmt.ErrorAtSelectItem(i, fmt.Sprintf("topic %s has no column %q", s.info.Name, it.Column), ferr)
 			}
 			name := it.Name
 			if name == it.Column {
@@ -346,7 +346,7 @@ func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) 
 				err = add(i, Item{Name: it.Name, Label: true}, it.Later.Query.Function.Type())
 			}
 		case it.Model != "":
-			err = s.predictionItems(ctx, i, add)
+			err = s.addPredictColumns(ctx, i, add)
 		default:
 			made := remembered
 			if slices.ContainsFunc(s.spec.Columns, func(m tidemill.MemorySpec) bool { return m.Name == it.Name && m.Expr != "" }) {
@@ -360,7 +360,7 @@ func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) 
 	}
 	schema := arrow.NewSchema(fields, nil)
 	if _, err := rows.Check(schema); err != nil {
-		return nil, s.stmt.WrongItem(0, err.Error(), "")
+		return nil, s.stmt.ErrorAtSelectItem(0, err.Error(), "")
 	}
 	return schema, nil
 }
@@ -368,7 +368,7 @@ func (s *submission) resolveColumns(ctx context.Context) (*arrow.Schema, error) 
 // checkLabelJoin validates the label topic and the join, and adds a note on the disk space that waiting rows need.
 func (s *submission) checkLabelJoin(ctx context.Context, l *sql.DelayedLabel) error {
 	wrong := func(remedy, what string, args ...any) error {
-		return s.stmt.WrongLater(l, fmt.Sprintf(what, args...), remedy)
+		return s.stmt.ErrorAtDelayedLabel(l, fmt.Sprintf(what, args...), remedy)
 	}
 	topic, err := s.t.cfg.Source.Open(ctx, l.Topic)
 	if errors.Is(err, tidemill.ErrNotFound) {
@@ -432,15 +432,15 @@ func findColumn(schema *arrow.Schema, name string) (f arrow.Field, remedy string
 	}
 	names := colname.FromSchema(schema)
 	if near := tidemill.Nearest(name, names); near != "" {
-		return f, "did you mean " + expr.Quote(near) + "?"
+		return f, "did you mean " + expr.QuoteIdentifier(near) + "?"
 	}
 	return f, "there are " + strings.Join(names, ", ")
 }
 
-// predictionItems calls add with the columns of item i, a call of PREDICT. A prediction is followed by its version and, for
+// addPredictColumns calls add with the columns of item i, a call of PREDICT. A prediction is followed by its version and, for
 // a model with series, by its mark for stale rows. So is a quantile, if it is the model's only kind of item and the first.
 // A model without a label adds its further outputs.
-func (s *submission) predictionItems(ctx context.Context, i int, add func(int, Item, arrow.DataType) error) error {
+func (s *submission) addPredictColumns(ctx context.Context, i int, add func(int, Item, arrow.DataType) error) error {
 	it := s.stmt.Items[i]
 	m, err := s.scoringSpec(ctx, i, it.Model)
 	if err != nil {
@@ -448,10 +448,10 @@ func (s *submission) predictionItems(ctx context.Context, i int, add func(int, I
 	}
 	own, t := Item{Name: it.Name, Model: it.Model}, predictionType(m)
 	if it.Quantile > 0 {
-		own.Output = predict.QuantileOutput(it.Quantile)
+		own.Output = predict.QuantileOutputName(it.Quantile)
 		t, err = predict.OutputType(m, own.Output)
 		if in := (*tidemill.InputError)(nil); errors.As(err, &in) {
-			return s.stmt.WrongItem(i, in.What, in.Remedy)
+			return s.stmt.ErrorAtSelectItem(i, in.What, in.Remedy)
 		}
 	}
 	if err := add(i, own, t); err != nil {
@@ -466,7 +466,7 @@ func (s *submission) predictionItems(ctx context.Context, i int, add func(int, I
 	if err == nil && m.Series.On() {
 		err = add(i, Item{Name: it.Name + "_stale", Model: it.Model, Output: predict.StaleOutput}, arrow.FixedWidthTypes.Boolean)
 	}
-	for _, f := range predict.UsualOutputs(m) {
+	for _, f := range predict.DefaultOutputs(m) {
 		if err == nil {
 			err = add(i, Item{Name: it.Name + "_" + f.Name, Model: it.Model, Output: f.Name}, f.Type)
 		}
@@ -488,7 +488,7 @@ func predictionType(m *tidemill.Spec) arrow.DataType {
 // scoringSpec returns the spec of a model. It checks that the topic has the columns that the model's features need.
 func (s *submission) scoringSpec(ctx context.Context, i int, name string) (*tidemill.Spec, error) {
 	wrong := func(remedy, what string, args ...any) error {
-		return s.stmt.WrongItem(i, fmt.Sprintf(what, args...), remedy)
+		return s.stmt.ErrorAtSelectItem(i, fmt.Sprintf(what, args...), remedy)
 	}
 	if err := snapshot.CheckName("model", name); err != nil {
 		return nil, wrong("", "%v", err)
@@ -511,9 +511,9 @@ func (s *submission) scoringSpec(ctx context.Context, i int, name string) (*tide
 			if err != nil {
 				return nil, err
 			}
-			remedy := "train it first: CREATE MODEL " + expr.Quote(name) + " AS SELECT …"
+			remedy := "train it first: CREATE MODEL " + expr.QuoteIdentifier(name) + " AS SELECT …"
 			if near := tidemill.Nearest(name, all); near != "" {
-				remedy = "did you mean " + expr.Quote(near) + "?"
+				remedy = "did you mean " + expr.QuoteIdentifier(near) + "?"
 			}
 			return nil, wrong(remedy, "there is no model %q", name)
 		}
@@ -528,7 +528,7 @@ func (s *submission) scoringSpec(ctx context.Context, i int, name string) (*tide
 		s.notes = append(s.notes, fmt.Sprintf("model %s has no version yet: the pipe waits for one that serves", name))
 	}
 	// A job that sets train.lanes computes its windows over all partitions, but a pipe computes them per partition.
-	own := windowsOfInput(m, &s.spec.Stream)
+	own := specWithInputWindowsOnly(m, &s.spec.Stream)
 	if plan, err := windowed.Compile(own, s.info.Schema, nil); err == nil && own.Remembers() && m.Train.Lanes > 0 {
 		if err := s.checkPartitioning(ctx, plan, func(in *tidemill.InputError) error { return wrong(in.Remedy, "model %s: %s", name, in.What) }); err != nil {
 			return nil, err
@@ -552,7 +552,7 @@ func requiredColumns(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
 			return
 		}
 		m := &columns[at]
-		if m.Expr == "" && windowed.OverLabel(s, m) { // in a topic without labels, earlier labels are missing
+		if m.Expr == "" && windowed.DependsOnLabel(s, m) { // in a topic without labels, earlier labels are missing
 			names = append(names, windowed.KeyColumns(s, m.By, topic)...)
 		} else {
 			names = append(append(names, expr.ReferencedColumns(m.Expr)...), windowed.InputColumns(s, m, topic)...)
@@ -581,7 +581,7 @@ func (s *submission) checkCycle(ctx context.Context) error {
 	}
 	to := map[string][]string{}
 	for _, e := range records {
-		if r, err := decode(e.Value); err == nil && !tidemill.JobOver(r.State) && r.Reads.Stream.Kafka == nil {
+		if r, err := decodeRecord(e.Value); err == nil && !tidemill.JobOver(r.State) && r.Reads.Stream.Kafka == nil {
 			to[r.Reads.Stream.Topic] = append(to[r.Reads.Stream.Topic], r.Fills.Topic)
 			if l := r.Reads.Labels; l != nil {
 				to[l.Topic] = append(to[l.Topic], r.Fills.Topic)
@@ -616,11 +616,11 @@ func (s *submission) prepareTarget(ctx context.Context, schema *arrow.Schema) er
 	if err := source.CheckName("topic", f.Topic); err != nil {
 		return s.stmt.ErrorAt(sql.AtInto, err.Error(), "")
 	}
-	if err := source.CheckPartitions(f.Topic, s.stmt.Partitions); err != nil {
+	if err := source.CheckPartitionCount(f.Topic, s.stmt.Partitions); err != nil {
 		return s.stmt.ErrorAt(sql.AtPartitions, err.Error(), "")
 	}
 	if f.Key != "" {
-		if _, err := produce.NewDealer(schema, 1, f.Key); err != nil {
+		if _, err := produce.NewPartitioner(schema, 1, f.Key); err != nil {
 			in := (*tidemill.InputError)(nil)
 			if !errors.As(err, &in) {
 				return err
@@ -683,9 +683,9 @@ func describeSchemaDiff(topic, schema *arrow.Schema) string {
 	return strings.Join(all, "; ")
 }
 
-// continuePrevious makes a resubmitted pipe start where the previous pipe of its name ended, unless its source or
+// startAfterPreviousPipe makes a resubmitted pipe start where the previous pipe of its name ended, unless its source or
 // target topic differs.
-func (s *submission) continuePrevious(was *Record) error {
+func (s *submission) startAfterPreviousPipe(was *Record) error {
 	if was == nil || was.Fills.Identity != s.rec.Fills.Identity || was.Reads.Identity != s.rec.Reads.Identity {
 		return nil
 	}

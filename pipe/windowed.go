@@ -173,7 +173,7 @@ func (s *snapshotWindows) aggregatesBefore(ctx context.Context, of, job string, 
 		until := slices.Repeat(tidemill.Cut{math.MaxInt64}, max(partitions, p+1))
 		until[p] = offset
 		var err error
-		if s.past, err = follow.ReadPast(ctx, s.store, job, plan, false, until); err != nil {
+		if s.past, err = follow.ReadWindowsFromSnapshot(ctx, s.store, job, plan, false, until); err != nil {
 			return nil, 0, err
 		}
 		s.windowsKey = of

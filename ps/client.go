@@ -44,7 +44,7 @@ type client struct {
 	largeReplies atomic.Bool // a pull reply exceeded maxMessage, so later pulls are made in parts
 }
 
-func headerMessage(h *wire.Header) *pspb.Header {
+func encodeHeader(h *wire.Header) *pspb.Header {
 	return &pspb.Header{Job: h.Job, Generation: h.Generation, Partition: int32(h.Partition), Epoch: h.Epoch, Round: h.Round, Routes: h.Routes}
 }
 
@@ -63,7 +63,7 @@ func badReply(op, format string, args ...any) error {
 
 // Pull implements wire.PS.
 func (c *client) Pull(ctx context.Context, req *wire.PullRequest, into *wire.PullReply) error {
-	m := pullMessage(req)
+	m := encodePullRequest(req)
 	if c.largeReplies.Load() || proto.Size(m) > c.maxMessage {
 		return c.pullParts(ctx, m, req, into)
 	}
@@ -78,21 +78,21 @@ func (c *client) Pull(ctx context.Context, req *wire.PullRequest, into *wire.Pul
 	if err != nil {
 		return convertRPCError("pull", err)
 	}
-	return pullReply(reply, req, into)
+	return decodePullReply(reply, req, into)
 }
 
-// pullMessage converts req to a message that shares memory with req.
-func pullMessage(req *wire.PullRequest) *pspb.PullRequest {
-	m := &pspb.PullRequest{Header: headerMessage(&req.Header), Ids: make([][]byte, len(req.IDs)), Bare: req.Bare, Known: req.Known, Apart: req.Apart, After: req.After, Pages: int32(req.Pages)}
+// encodePullRequest converts req to a message that shares memory with req.
+func encodePullRequest(req *wire.PullRequest) *pspb.PullRequest {
+	m := &pspb.PullRequest{Header: encodeHeader(&req.Header), Ids: make([][]byte, len(req.IDs)), Bare: req.Bare, Known: req.Known, Apart: req.Apart, After: req.After, Pages: int32(req.Pages)}
 	for t, ids := range req.IDs {
 		m.Ids[t] = toRawBytes(ids)
 	}
 	return m
 }
 
-// pullReply validates the message m and copies it to the given wire.PullReply, whose buffers it reuses if they are
+// decodePullReply validates the message m and copies it to the given wire.PullReply, whose buffers it reuses if they are
 // large enough.
-func pullReply(m *pspb.PullReply, req *wire.PullRequest, into *wire.PullReply) error {
+func decodePullReply(m *pspb.PullReply, req *wire.PullRequest, into *wire.PullReply) error {
 	into.Home, into.Packs = bytes.Clone(m.Home), m.GetPacks()
 	if req.Bare {
 		return nil
@@ -122,7 +122,7 @@ func pullReply(m *pspb.PullReply, req *wire.PullRequest, into *wire.PullReply) e
 		}
 		d := &into.Blocks[i]
 		d.Tensor, d.Index = int(b.GetTensor()), int(b.GetIndex())
-		d.Values = copyValues(d.Values, b.GetValues())
+		d.Values = copyFromRawBytes(d.Values, b.GetValues())
 	}
 	return nil
 }
@@ -131,7 +131,7 @@ func pullReply(m *pspb.PullReply, req *wire.PullRequest, into *wire.PullReply) e
 func (c *client) Push(ctx context.Context, req *wire.PushRequest) error {
 	buffer := packings.Get().(*[]byte)
 	defer packings.Put(buffer)
-	m, err := pushMessage(req, buffer)
+	m, err := encodePushRequest(req, buffer)
 	if err != nil {
 		return err
 	}
@@ -153,7 +153,7 @@ func (c *client) PushAll(ctx context.Context, all []*wire.PushRequest) error {
 		buffer := packings.Get().(*[]byte)
 		defer packings.Put(buffer)
 		var err error
-		if m.Pushes[i], err = pushMessage(req, buffer); err != nil {
+		if m.Pushes[i], err = encodePushRequest(req, buffer); err != nil {
 			return err
 		}
 	}
@@ -170,12 +170,12 @@ func (c *client) PushAll(ctx context.Context, all []*wire.PushRequest) error {
 	return convertRPCError("push", err)
 }
 
-// pushMessage converts req to a message that shares memory with req and with *buffer.
-func pushMessage(req *wire.PushRequest, buffer *[]byte) (*pspb.PushRequest, error) {
+// encodePushRequest converts req to a message that shares memory with req and with *buffer.
+func encodePushRequest(req *wire.PushRequest, buffer *[]byte) (*pspb.PushRequest, error) {
 	m := &pspb.PushRequest{
-		Header: headerMessage(&req.Header), First: req.Range.First, Next: req.Range.Next, Floor: req.Floor, Examples: req.Examples, ClockMs: req.Clock,
+		Header: encodeHeader(&req.Header), First: req.Range.First, Next: req.Range.Next, Floor: req.Floor, Examples: req.Examples, ClockMs: req.Clock,
 		Members: make([]int32, len(req.Members)), Ids: make([][]byte, len(req.IDs)),
-		Blocks: blockMessages(req.Blocks),
+		Blocks: encodeBlocks(req.Blocks),
 	}
 	for i, p := range req.Members {
 		m.Members[i] = int32(p)
@@ -241,10 +241,10 @@ func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked
 	if m, err = next(); err != nil {
 		return wire.WrittenSnapshotPart{}, err
 	}
-	return writtenReply(m)
+	return decodeSnapshotReply(m)
 }
 
-func writtenReply(m *pspb.SnapshotReply) (wire.WrittenSnapshotPart, error) {
+func decodeSnapshotReply(m *pspb.SnapshotReply) (wire.WrittenSnapshotPart, error) {
 	var w wire.WrittenSnapshotPart
 	if err := json.Unmarshal(m.GetWritten(), &w); err != nil {
 		return wire.WrittenSnapshotPart{}, badReply("snapshot", "has invalid JSON (%v)", err)
@@ -270,10 +270,10 @@ func (c *client) status(ctx context.Context, req *pspb.StatusRequest) (wire.Stat
 	if err != nil {
 		return wire.Status{}, convertRPCError("status", err)
 	}
-	return statusReply(m)
+	return decodeStatusReply(m)
 }
 
-func statusReply(m *pspb.StatusReply) (wire.Status, error) {
+func decodeStatusReply(m *pspb.StatusReply) (wire.Status, error) {
 	var st wire.Status
 	if err := json.Unmarshal(m.GetStatus(), &st); err != nil {
 		return wire.Status{}, badReply("status", "has invalid JSON (%v)", err)

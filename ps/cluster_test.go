@@ -74,7 +74,7 @@ train: {batch: %d, staleness: %d%s}
 	choice := doc.Spec.Tables[table]
 	if rng.IntN(2) == 0 {
 		choice.Expire = tidemill.Expiry{Every: 30 + rng.Int64N(100), Uses: rng.IntN(4)}
-		choice.Values = quant.Names()[rng.IntN(4)]
+		choice.Values = quant.FormatNames()[rng.IntN(4)]
 		doc.Spec.Tables = map[string]tidemill.TableChoice{table: choice}
 	}
 	schema := arrow.NewSchema([]arrow.Field{
@@ -341,7 +341,7 @@ func (tr *trainer) batch(ctx context.Context, round int64, rng tidemill.Range, m
 	tag.Outcomes = progress.AppendOutcomes(nil, outs)
 	if m.Plan.HasLearnedState() {
 		var err error
-		if tag.Transforms, err = m.Plan.AppendDelta(nil, ws, rec); err != nil {
+		if tag.Transforms, err = m.Plan.AppendStateDelta(nil, ws, rec); err != nil {
 			return err
 		}
 	}

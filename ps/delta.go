@@ -19,12 +19,12 @@ import (
 const maxAveragedRows = 1 << 12
 
 // Changes implements wire.PS.
-func (s *Server) Changes(ctx context.Context, req *wire.ChangesRequest, marked func()) (*delta.Delta, error) {
+func (s *Server) Changes(ctx context.Context, req *wire.DeltaRequest, marked func()) (*delta.Delta, error) {
 	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
 		return nil, err
 	}
-	c := &call{done: make(chan error, 1)}
+	c := &waitingCall{done: make(chan error, 1)}
 	if err := j.callAndWait(ctx, &core.Event{
 		Kind: core.Changes, Generation: req.Generation, Routes: req.Routes, Number: req.Number, Base: req.Base, Since: req.Since, Round: req.Round, Cut: req.Cut,
 	}, c); err != nil {
@@ -76,7 +76,7 @@ func (j *job) captureDelta(whole bool) (*deltaCapture, error) {
 		for i, t := range s.tables[:len(c.out.Tables)] {
 			p, gone := t.takeChanges(whole, i)
 			if p.rows != nil {
-				p.image = t.capture(&j.mu)
+				p.image = t.freezeRows(&j.mu)
 			}
 			c.pieces = append(c.pieces, p)
 			out := &c.out.Tables[i]
@@ -116,8 +116,8 @@ func (c *deltaCapture) release() {
 	}
 }
 
-// forgetChanges stops tracking changes for deltas. The caller holds mu.
-func (j *job) forgetChanges() {
+// stopDeltaTracking stops tracking changes for deltas. The caller holds mu.
+func (j *job) stopDeltaTracking() {
 	for _, s := range j.owned {
 		for _, t := range s.tables {
 			t.sinceDelta = nil
@@ -200,7 +200,7 @@ func (c *deltaCapture) delta() *delta.Delta {
 				from := len(t.Weights)
 				t.Weights = append(t.Weights, l.Weight(r)...)
 				if l.Average {
-					snapshot.CatchUp(t.Weights[from:], l.Weight(r), l.AveragedWeights(r), c.decay, at-l.AveragedAt(r))
+					snapshot.AdvanceMovingAverage(t.Weights[from:], l.Weight(r), l.AveragedWeights(r), c.decay, at-l.AveragedAt(r))
 				}
 			}
 		}
@@ -209,7 +209,7 @@ func (c *deltaCapture) delta() *delta.Delta {
 		values := b.Weight // safe to share: block.apply copies the slice before changing it
 		if len(b.Average) > 0 {
 			values = make([]float32, len(b.Weight))
-			snapshot.CatchUp(values, b.Weight, b.Average, c.decay, at-b.At)
+			snapshot.AdvanceMovingAverage(values, b.Weight, b.Average, c.decay, at-b.At)
 		}
 		c.out.Blocks = append(c.out.Blocks, delta.Block{Tensor: b.Tensor, Block: b.Block, Values: values})
 	}

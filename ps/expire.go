@@ -21,34 +21,34 @@ const maxUses = 1 << 24
 // that have updated the row since the last scan.
 
 // countRowUse counts an update of a row.
-func (t *table) countRowUse(row []float32) { countUse(&row[t.width-1]) }
+func (t *table) countRowUse(row []float32) { incrementUseCount(&row[t.width-1]) }
 
-// countUse counts an update in a row's use word, which is its last value.
-func countUse(word *float32) {
+// incrementUseCount counts an update in a row's use word, which is its last value.
+func incrementUseCount(word *float32) {
 	if n := math.Float32bits(*word); n < maxUses<<1 {
 		*word = math.Float32frombits(n + 2)
 	}
 }
 
-// slicesScanned returns the total number of slices that are scanned during the given number of examples. The argument
+// expirySlicesScanned returns the total number of slices that are scanned during the given number of examples. The argument
 // every is the number of examples per full pass.
-func slicesScanned(every, examples int64) int64 {
+func expirySlicesScanned(every, examples int64) int64 {
 	return examples/every*slicesOfRows + examples%every*slicesOfRows/every
 }
 
-// expire scans the slices that become due with a batch of k examples, and removes their rows that were used too rarely.
+// removeRarelyUsedRows scans the slices that become due with a batch of k examples, and removes their rows that were used too rarely.
 // before is the number of examples that the job trained before the batch.
-func (t *table) expire(before, k int64) {
+func (t *table) removeRarelyUsedRows(before, k int64) {
 	if t.hasFadingCounts() {
 		t.removeFaded(before, k)
 	}
 	if !t.layout.Uses || k <= 0 {
 		return
 	}
-	from, to := slicesScanned(t.layout.Expire.Every, before), slicesScanned(t.layout.Expire.Every, before+k)
+	from, to := expirySlicesScanned(t.layout.Expire.Every, before), expirySlicesScanned(t.layout.Expire.Every, before+k)
 	least := max(1, uint32(t.layout.Expire.Uses))
 	for n := max(from, to-slicesOfRows); n < to; n++ {
-		t.scanSlice(uint32(n%slicesOfRows), func(row int) bool { return t.isExpired(row, least) })
+		t.expireRowsInSlice(uint32(n%slicesOfRows), func(row int) bool { return t.isExpired(row, least) })
 	}
 }
 
@@ -57,17 +57,17 @@ func (t *table) isExpired(row int, least uint32) bool {
 	if uses := t.layout.UsageBits(t.row(row)); uses&1 == 1 && uses>>1 < least {
 		return true
 	}
-	r := t.writable(row)
-	t.layout.PutUses(r, 1)
+	r := t.rowForWriting(row)
+	t.layout.SetUsageBits(r, 1)
 	t.store(row, r)
 	return false
 }
 
-// scanSlice calls the given predicate for each row in one slice, a 256th of the table chosen by id hash, and removes
+// expireRowsInSlice calls the given predicate for each row in one slice, a 256th of the table chosen by id hash, and removes
 // the rows for which it returns true. The low 4 bits of the slice number match the lowest bits of the hash, which
 // select the index segment. The high 4 bits match the upper bits of the hash tag in the index entry. The scan therefore
 // reads only some segments, and few rows outside the slice.
-func (t *table) scanSlice(slice uint32, goes func(row int) bool) {
+func (t *table) expireRowsInSlice(slice uint32, goes func(row int) bool) {
 	const low = 4 // number of slice bits that select the segment
 	c := expiryCandidates{t: t, low: uint64(slice & (1<<low - 1)), goes: goes}
 	x := &t.index
@@ -80,7 +80,7 @@ func (t *table) scanSlice(slice uint32, goes func(row int) bool) {
 		lines := bucketsOf(&x.dir[i])
 		for l := range lines {
 			in := &lines[l]
-			lo, hi := in.matchUpper(uint8(slice >> low))
+			lo, hi := in.matchUpperTagBits(uint8(slice >> low))
 			for ; lo != 0; lo &= lo - 1 {
 				c.add(in, bits.TrailingZeros64(lo)>>3)
 			}
@@ -122,7 +122,7 @@ func (c *expiryCandidates) flush() {
 	var weights [blockRows]*float32
 	kernel.ProbeCells(weights[:c.n], &c.t.Cells, c.rows[:c.n], 4*idFloats)
 	for i, row := range c.rows[:c.n] {
-		id := kernel.IDOf(weights[i])
+		id := kernel.CellID(weights[i])
 		if tidemill.Mix(id)&15 == c.low && (id != c.t.fallback || c.t.maxRows == 0) && c.goes(int(row)) {
 			c.due = append(c.due, int(row))
 		}
@@ -130,9 +130,9 @@ func (c *expiryCandidates) flush() {
 	c.n = 0
 }
 
-// matchUpper returns bit masks of the entries whose tag has the given upper 4 bits. If upper is 0, free entries match
+// matchUpperTagBits returns bit masks of the entries whose tag has the given upper 4 bits. If upper is 0, free entries match
 // too.
-func (l *indexBucket) matchUpper(upper uint8) (lo, hi uint64) {
+func (l *indexBucket) matchUpperTagBits(upper uint8) (lo, hi uint64) {
 	const halves = 0xf0f0f0f0f0f0f0f0
 	return (&indexBucket{Tags: [2]uint64{l.Tags[0] & halves, l.Tags[1] & halves}}).match(upper << 4)
 }
@@ -149,13 +149,13 @@ const fadedEvery = 1 << 18
 // removeFaded scans the slices that become due with a batch of k examples, and removes their rows that have faded away.
 // The present is the time of a slice's newest row, so the result depends only on this shard's rows.
 func (t *table) removeFaded(before, k int64) {
-	from, to := slicesScanned(fadedEvery, before), slicesScanned(fadedEvery, before+k)
+	from, to := expirySlicesScanned(fadedEvery, before), expirySlicesScanned(fadedEvery, before+k)
 	for n := max(from, to-slicesOfRows); n < to; n++ {
 		var now int64
-		t.scanSlice(uint32(n%slicesOfRows), func(row int) bool {
-			now = max(now, engine.TickOf(t.row(row)))
+		t.expireRowsInSlice(uint32(n%slicesOfRows), func(row int) bool {
+			now = max(now, engine.DecayTickOf(t.row(row)))
 			return false
 		})
-		t.scanSlice(uint32(n%slicesOfRows), func(row int) bool { return engine.DecayedCountAt(t.row(row), now) < engine.Forgotten })
+		t.expireRowsInSlice(uint32(n%slicesOfRows), func(row int) bool { return engine.DecayedCountAt(t.row(row), now) < engine.Forgotten })
 	}
 }

@@ -11,10 +11,10 @@ import (
 // This file holds the special handling of page tables. Their rows, called pages, store the state of windowed aggregates
 // (internal/windowed).
 
-// missingPage writes the reply for a page that does not exist: zeros, with a marker if the table is full. The worker
+// writeMissingPageReply writes the reply for a page that does not exist: zeros, with a marker if the table is full. The worker
 // needs the marker to know whether its updates to the page will be kept. Page tables have no fallback row, because it
 // would become the busiest page of all.
-func (t *table) missingPage(dst []float32) {
+func (t *table) writeMissingPageReply(dst []float32) {
 	clear(dst)
 	if t.full() {
 		dst[len(dst)-1] = windowed.NoRoom
@@ -29,8 +29,8 @@ const forgetEvery = 1 << 18
 // the page clears it.
 const unusedMark = 1
 
-// pageScan is a range of a log for which the expiry scan of that log's pages is due.
-type pageScan struct {
+// pageExpiryScan is a range of a log for which the expiry scan of that log's pages is due.
+type pageExpiryScan struct {
 	owner int // the partition that the pages belong to
 	clock int64
 	rng   tidemill.Range
@@ -38,9 +38,9 @@ type pageScan struct {
 
 // dueExpiryScans returns the expiry scans that a round makes due. The lanes of a job share the pages of owner 0, which are
 // scanned by position in the merged log. The caller holds mu.
-func (j *job) dueExpiryScans(round []core.Effect) (due []pageScan) {
-	add := func(s pageScan) {
-		if s.clock != 0 && slicesScanned(forgetEvery, s.rng.First) < slicesScanned(forgetEvery, s.rng.Next) {
+func (j *job) dueExpiryScans(round []core.Effect) (due []pageExpiryScan) {
+	add := func(s pageExpiryScan) {
+		if s.clock != 0 && expirySlicesScanned(forgetEvery, s.rng.First) < expirySlicesScanned(forgetEvery, s.rng.Next) {
 			due = append(due, s)
 		}
 	}
@@ -50,18 +50,18 @@ func (j *job) dueExpiryScans(round []core.Effect) (due []pageScan) {
 		if p := round[i].Payload.(*Pushed); lanes > 1 && p.Partition < lanes {
 			clock, rows = cmp.Or(p.Clock, clock), rows+p.Range.Next-p.Range.First
 		} else {
-			add(pageScan{p.Partition, p.Clock, p.Range})
+			add(pageExpiryScan{p.Partition, p.Clock, p.Range})
 		}
 	}
 	if clock != 0 {
 		next := j.core.Cut()[:lanes].Rows()
-		add(pageScan{0, clock, tidemill.Range{First: next - rows, Next: next}})
+		add(pageExpiryScan{0, clock, tidemill.Range{First: next - rows, Next: next}})
 	}
 	return due
 }
 
-// forgetPages carries out expiry scans. The caller holds mu.
-func (j *job) forgetPages(due []pageScan) {
+// runPageExpiryScans carries out expiry scans. The caller holds mu.
+func (j *job) runPageExpiryScans(due []pageExpiryScan) {
 	for _, s := range due {
 		parallel(&j.sharing, len(j.owned), func(i int) {
 			for _, t := range j.owned[i].tables {
@@ -82,9 +82,9 @@ func (t *table) expirePages(partition int, clock int64, rng tidemill.Range) {
 	}
 	const hour = 3600_000
 	now := clock / hour
-	from, to := slicesScanned(forgetEvery, rng.First), slicesScanned(forgetEvery, rng.Next)
+	from, to := expirySlicesScanned(forgetEvery, rng.First), expirySlicesScanned(forgetEvery, rng.Next)
 	for n := max(from, to-slicesOfRows); n < to; n++ {
-		t.scanSlice(uint32(n%slicesOfRows), func(row int) bool {
+		t.expireRowsInSlice(uint32(n%slicesOfRows), func(row int) bool {
 			page := t.layout.Weight(t.row(row))
 			if until := windowed.Until(page); windowed.OwnerPartition(page) != partition || until >= now && until <= now+2*t.layout.Lasts {
 				return false
@@ -92,7 +92,7 @@ func (t *table) expirePages(partition int, clock int64, rng tidemill.Range) {
 			if t.layout.OptimizerState(t.row(row))[0] == unusedMark {
 				return true
 			}
-			r := t.writable(row)
+			r := t.rowForWriting(row)
 			t.layout.OptimizerState(r)[0] = unusedMark
 			t.store(row, r)
 			return false

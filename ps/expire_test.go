@@ -57,7 +57,7 @@ func (n *naiveExpiry) after(before, k int64, remove func(id uint64)) {
 // TestRowsExpire applies batches to one to five shards. For any number of shards, the remaining rows must always match
 // those of the naive implementation.
 func TestRowsExpire(t *testing.T) {
-	testrun.FewChecks(t, 30)
+	testrun.LimitPropertyChecks(t, 30)
 	rapid.Check(t, func(t *rapid.T) {
 		seed := rapid.Uint64().Draw(t, "seed")
 		rng := rand.New(rand.NewPCG(seed, 6))
@@ -93,7 +93,7 @@ func TestRowsExpire(t *testing.T) {
 				exp.uses[id]++
 			}
 			for _, s := range j.shards {
-				s.tables[0].expire(examples, k)
+				s.tables[0].removeRarelyUsedRows(examples, k)
 			}
 			exp.after(examples, k, func(id uint64) {
 				delete(ref.rows, id)
@@ -134,13 +134,13 @@ func TestCellsOfImages(t *testing.T) {
 		tab.apply(id, []float32{1}, 1, 0, 1)
 	}
 	first := slices.Clone(tab.row(tab.find(3)))
-	img := tab.capture(&h.mu)
+	img := tab.freezeRows(&h.mu)
 	tab.remove(tab.find(3))
 	tab.apply(100, []float32{1}, 1, 0, 1)
 	if tab.n != 11 || tab.rows() != 10 || tab.find(3) >= 0 {
 		t.Fatalf("%d cells and %d rows while an image is held", tab.n, tab.rows())
 	}
-	late := tab.capture(&h.mu)
+	late := tab.freezeRows(&h.mu)
 	found := false
 	for id, row := range img.all() {
 		found = found || id == 3 && slices.Equal(bitsOf(row), bitsOf(first))
@@ -150,7 +150,7 @@ func TestCellsOfImages(t *testing.T) {
 	}
 	img.release()
 	late.release()
-	late = tab.capture(&h.mu)
+	late = tab.freezeRows(&h.mu)
 	tab.apply(101, []float32{1}, 1, 0, 1)
 	if tab.n != 11 || tab.rows() != 11 || tab.id(3) != 101 {
 		t.Errorf("the free cell was not used again: %d cells, %d rows", tab.n, tab.rows())
@@ -173,7 +173,7 @@ func TestCopiesLoseRowsToo(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 7))
 		r := optim.Adagrad{LR: 0.1, Initial: 0.1, Epsilon: 1e-10}
 		l := layout(r, 3, false, 0)
-		l.Uses, l.Values = true, quant.Names()[rng.IntN(4)]
+		l.Uses, l.Values = true, quant.FormatNames()[rng.IntN(4)]
 		m := &model.Model{Layout: snapshot.Layout{Tables: []snapshot.TableLayout{l}}}
 		shardOf := func() *shard { return &shard{tables: []*table{newTable(l, r, 0, seed, 0, 1)}} }
 		j := &job{model: m, shards: []*shard{shardOf()}, handouts: map[int]*outgoingShard{}}
@@ -203,7 +203,7 @@ func TestCopiesLoseRowsToo(t *testing.T) {
 				change() // change the table while the copy is being sent
 			}
 			if err := g.send(func() int64 { return 0 }, func(p *wire.ShardPiece) error {
-				message, err := pieceMessage(p)
+				message, err := encodePiece(p)
 				if err != nil {
 					return err
 				}
@@ -278,11 +278,11 @@ func TestFadedRowsAreRemoved(t *testing.T) {
 		var grads []float32
 		for k := range int64(newKeys) {
 			grad := []float32{0, 0, 0, 1}
-			engine.SetTick(grad, b*batch*engine.TicksPerHalving/halfLife)
+			engine.SetDecayTick(grad, b*batch*engine.TicksPerHalving/halfLife)
 			ids, grads = append(ids, uint64(b*newKeys+k)), append(grads, grad...)
 		}
 		j.updateRows(0, ids, grads, nil, 1, b*batch, batch)
-		tab.expire(b*batch, batch)
+		tab.removeRarelyUsedRows(b*batch, batch)
 	}
 
 	const recent = 5 * halfLife / batch * newKeys // a count of 1 fades in five halvings

@@ -32,9 +32,9 @@ type frozenTable struct {
 // keptRows is the number of rows in each chunk of image.kept.
 const keptRows = 128
 
-// capture freezes the current rows. mu is the lock that guards the table, and the caller holds it. The caller must
+// freezeRows freezes the current rows. mu is the lock that guards the table, and the caller holds it. The caller must
 // release the image after use.
-func (t *table) capture(mu *sync.RWMutex) *frozenTable {
+func (t *table) freezeRows(mu *sync.RWMutex) *frozenTable {
 	m := &frozenTable{rowStore: t.rowStore, dead: t.dead.clone(), t: t, mu: mu}
 	t.images = append(t.images, m)
 	return m
@@ -87,12 +87,12 @@ func (m *frozenTable) rowNumbers() iter.Seq[int] {
 }
 
 // Copy copies the rows with the given numbers to dst [len(rows) × width]. It takes the read lock separately for each
-// group of snapshot.CopyRows rows, so training is blocked for only a few hundred microseconds at a time. It is safe for
+// group of snapshot.RowsPerCopy rows, so training is blocked for only a few hundred microseconds at a time. It is safe for
 // concurrent use.
 func (m *frozenTable) Copy(dst []float32, rows []uint32) {
 	var at [blockRows]unsafe.Pointer
 	lines := (4*m.stride-1)/kernel.LineBytes + 2
-	for part := range slices.Chunk(rows, snapshot.CopyRows(m.width)) {
+	for part := range slices.Chunk(rows, snapshot.RowsPerCopy(m.width)) {
 		m.mu.RLock()
 		for i, row := range part {
 			if i%blockRows == 0 { // prefetch, because rows in id order are scattered in memory
@@ -219,7 +219,7 @@ type tableImage struct {
 // the previous snapshot must have been recorded with snapshotTracker.resolvePending.
 func (t *table) captureForSnapshot(mu *sync.RWMutex) (snapshot.TableImage, tableImage) {
 	t.since.rows.minus(&t.dead) // a failed capture may have listed rows that were removed since
-	rows := tableImage{t.capture(mu), t.since.beginSnapshot()}
+	rows := tableImage{t.freezeRows(mu), t.since.beginSnapshot()}
 	out := snapshot.TableImage{Rows: rows}
 	if b := t.since.base; b != nil {
 		out.Base, out.Clean = b.blobs, b.digest

@@ -44,7 +44,7 @@ func newHistory(t rapid.TB, rng *rand.Rand) *history {
 	// The rows are wide, so that a few hundred exceed the size below which snapshots are always full.
 	l := layout(r, 64, rng.IntN(2) == 0, 0)
 	l.Uses = rng.IntN(2) == 0
-	l.Values = quant.Names()[rng.IntN(4)]
+	l.Values = quant.FormatNames()[rng.IntN(4)]
 	h := &history{t: t, rng: rng, bucket: memblob.OpenBucket(nil), layout: snapshot.Layout{Tables: []snapshot.TableLayout{l}}, rule: r,
 		now: map[uint64][]float32{}, held: map[uint64][]float32{}}
 	h.tab = newTable(l, r, 0.99, 7, 0, 1)
@@ -177,7 +177,7 @@ func (*rowSink) Aux(int, string, []byte) error   { return nil }
 // TestSnapshotsOfWhatChanged mixes concurrent training, failed snapshots and restores at random. Each snapshot must
 // read back as the table at the time of its capture, and its digest must cover all rows.
 func TestSnapshotsOfWhatChanged(t *testing.T) {
-	testrun.FewChecks(t, 30)
+	testrun.LimitPropertyChecks(t, 30)
 	rapid.Check(t, func(r *rapid.T) {
 		seed := rapid.Uint64().Draw(r, "seed")
 		h := newHistory(r, rand.New(rand.NewPCG(seed, 9)))

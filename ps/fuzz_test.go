@@ -31,7 +31,7 @@ func marshal(t testing.TB, m proto.Message) []byte {
 
 func newPush(m *pspb.PushRequest) (*wire.PushRequest, error) {
 	req := new(wire.PushRequest)
-	return req, pushRequest(req, m)
+	return req, decodePushRequest(req, m)
 }
 
 // stable checks that a decoded request is unchanged after it is encoded and decoded again.
@@ -54,9 +54,9 @@ func stable[M proto.Message, R any](t *testing.T, again M, encoded M, decode fun
 func marshalled(t *testing.T, req any) string {
 	switch req := req.(type) {
 	case *wire.PullRequest:
-		return string(marshal(t, pullMessage(req)))
+		return string(marshal(t, encodePullRequest(req)))
 	case *wire.PushRequest:
-		m, err := pushMessage(req, new([]byte))
+		m, err := encodePushRequest(req, new([]byte))
 		must(t, err)
 		return string(marshal(t, m))
 	default:
@@ -70,22 +70,22 @@ func FuzzPull(f *testing.F) {
 	f.Cleanup(w.release)
 	ids := make([][]uint64, len(w.model.Layout.Tables))
 	ids[0] = []uint64{1, 2, 3}
-	f.Add(marshal(f, pullMessage(&wire.PullRequest{Header: c.header(0, 1), IDs: ids})))
-	f.Add(marshal(f, pullMessage(&wire.PullRequest{Header: c.header(0, 1), Bare: true})))
+	f.Add(marshal(f, encodePullRequest(&wire.PullRequest{Header: c.header(0, 1), IDs: ids})))
+	f.Add(marshal(f, encodePullRequest(&wire.PullRequest{Header: c.header(0, 1), Bare: true})))
 	f.Add(marshal(f, &pspb.PullRequest{Ids: [][]byte{{1, 2, 3}}}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var m pspb.PullRequest
 		if proto.Unmarshal(data, &m) != nil {
 			return
 		}
-		reply, err := s.lendPull(ctx, &m)
+		reply, err := s.pullWithPooledBuffers(ctx, &m)
 		if err == nil {
-			if err := pullReply(reply.Message.(*pspb.PullReply), &wire.PullRequest{IDs: make([][]uint64, len(m.Ids)), Bare: true}, new(wire.PullReply)); err != nil {
+			if err := decodePullReply(reply.Message.(*pspb.PullReply), &wire.PullRequest{IDs: make([][]uint64, len(m.Ids)), Bare: true}, new(wire.PullReply)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if req, err := pullRequest(&m); err == nil {
-			stable(t, new(pspb.PullRequest), pullMessage(req), pullRequest, req)
+		if req, err := decodePullRequest(&m); err == nil {
+			stable(t, new(pspb.PullRequest), encodePullRequest(req), decodePullRequest, req)
 		}
 	})
 }
@@ -101,7 +101,7 @@ func FuzzPush(f *testing.F) {
 			Tag: &wire.Tag{Transforms: []byte{1}, Outcomes: []byte{2}, EventMax: 3, Bad: []snapshot.BadRow{{Offset: 1, Reason: "x"}}},
 		},
 	} {
-		m, err := pushMessage(req, new([]byte))
+		m, err := encodePushRequest(req, new([]byte))
 		must(f, err)
 		f.Add(marshal(f, m))
 	}
@@ -114,7 +114,7 @@ func FuzzPush(f *testing.F) {
 		if err != nil {
 			return
 		}
-		encoded, err := pushMessage(req, new([]byte))
+		encoded, err := encodePushRequest(req, new([]byte))
 		must(t, err)
 		stable(t, new(pspb.PushRequest), encoded, newPush, req)
 		// A request that passes decoding must not break the job, whether it is refused or applied.
@@ -164,15 +164,15 @@ func FuzzSmall(f *testing.F) {
 			for i := range req.IDs {
 				req.IDs[i] = make([]uint64, 1)
 			}
-			_ = pullReply(&pull, req, new(wire.PullReply))
+			_ = decodePullReply(&pull, req, new(wire.PullReply))
 		}
 		var written pspb.SnapshotReply
 		if proto.Unmarshal(data, &written) == nil {
-			_, _ = writtenReply(&written)
+			_, _ = decodeSnapshotReply(&written)
 		}
 		var st pspb.StatusReply
 		if proto.Unmarshal(data, &st) == nil {
-			_, _ = statusReply(&st)
+			_, _ = decodeStatusReply(&st)
 		}
 	})
 }

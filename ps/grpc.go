@@ -41,9 +41,9 @@ type service struct {
 // pulls is a pool of pull replies, reused after they have been sent.
 var pulls = sync.Pool{New: func() any { return new(wire.PullReply) }}
 
-// lendPull answers a pull with pooled buffers, which return to the pool once the reply is sent.
-func (s *service) lendPull(ctx context.Context, m *pspb.PullRequest) (*rpc.ZeroCopyOutgoing, error) {
-	req, err := pullRequest(m)
+// pullWithPooledBuffers answers a pull with pooled buffers, which return to the pool once the reply is sent.
+func (s *service) pullWithPooledBuffers(ctx context.Context, m *pspb.PullRequest) (*rpc.ZeroCopyOutgoing, error) {
+	req, err := decodePullRequest(m)
 	if err != nil {
 		return nil, err
 	}
@@ -52,20 +52,20 @@ func (s *service) lendPull(ctx context.Context, m *pspb.PullRequest) (*rpc.ZeroC
 		return nil, err
 	}
 	buffer := packings.Get().(*[]byte)
-	return &rpc.ZeroCopyOutgoing{Message: replyMessage(req, reply, buffer), Done: func() {
+	return &rpc.ZeroCopyOutgoing{Message: encodePullReply(req, reply, buffer), Done: func() {
 		pulls.Put(reply)
 		packings.Put(buffer)
 	}}, nil
 }
 
-// replyMessage converts reply to a message that shares memory with reply and with *buffer.
-func replyMessage(req *wire.PullRequest, reply *wire.PullReply, buffer *[]byte) *pspb.PullReply {
+// encodePullReply converts reply to a message that shares memory with reply and with *buffer.
+func encodePullReply(req *wire.PullRequest, reply *wire.PullReply, buffer *[]byte) *pspb.PullReply {
 	out := &pspb.PullReply{Home: reply.Home, Packs: req.Pages > 0}
 	if req.Bare {
 		return out
 	}
 	out.Rows, out.Packed = encodeTables(reply.Rows, req.Pages, buffer)
-	out.Blocks = blockMessages(reply.Blocks)
+	out.Blocks = encodeBlocks(reply.Blocks)
 	return out
 }
 
@@ -75,7 +75,7 @@ func (s *service) Push(ctx context.Context, m *pspb.PushRequest) (*pspb.PushRepl
 	if req.Done == nil {
 		req.Done = func() { pushes.Put(req) }
 	}
-	if err := pushRequest(req, m); err != nil {
+	if err := decodePushRequest(req, m); err != nil {
 		return nil, err
 	}
 	if err := s.ps.Push(ctx, req); err != nil {
@@ -96,7 +96,7 @@ func (s *service) PushAll(ctx context.Context, m *pspb.PushAllRequest) (*pspb.Pu
 
 // Fence implements pspb.PSServer.
 func (s *service) Fence(ctx context.Context, m *pspb.FenceRequest) (*pspb.FenceReply, error) {
-	req, err := fenceRequest(m)
+	req, err := decodeFenceRequest(m)
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func (s *service) Fence(ctx context.Context, m *pspb.FenceRequest) (*pspb.FenceR
 
 // Snapshot implements pspb.PSServer.
 func (s *service) Snapshot(m *pspb.SnapshotRequest, stream grpc.ServerStreamingServer[pspb.SnapshotReply]) error {
-	req, err := snapshotRequest(m)
+	req, err := decodeSnapshotRequest(m)
 	if err != nil {
 		return err
 	}
@@ -176,8 +176,8 @@ func checkJobPartition(job string, partition int) error {
 	return nil
 }
 
-// idTables decodes the ids of each table from m, reusing the buffers of into if they are large enough.
-func idTables(into [][]uint64, m [][]byte) ([][]uint64, error) {
+// decodeTableIDs decodes the ids of each table from m, reusing the buffers of into if they are large enough.
+func decodeTableIDs(into [][]uint64, m [][]byte) ([][]uint64, error) {
 	if len(m) > maxTables {
 		return nil, tidemill.Invalid("ids for %d tables", "send at most 1024", len(m))
 	}
@@ -189,17 +189,17 @@ func idTables(into [][]uint64, m [][]byte) ([][]uint64, error) {
 		if total += len(b) / 8; total > maxIDs {
 			return nil, tidemill.Invalid("more than 33554432 ids in one request", "use smaller batches")
 		}
-		ids[t] = copyValues(ids[t], b)
+		ids[t] = copyFromRawBytes(ids[t], b)
 	}
 	return ids, nil
 }
 
-func pullRequest(m *pspb.PullRequest) (*wire.PullRequest, error) {
+func decodePullRequest(m *pspb.PullRequest) (*wire.PullRequest, error) {
 	h, err := decodeHeader(m.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	ids, err := idTables(nil, m.GetIds())
+	ids, err := decodeTableIDs(nil, m.GetIds())
 	if err != nil {
 		return nil, err
 	}
@@ -209,9 +209,9 @@ func pullRequest(m *pspb.PullRequest) (*wire.PullRequest, error) {
 // pushes is a pool of push requests, reused after they have been applied.
 var pushes = sync.Pool{New: func() any { return new(wire.PushRequest) }}
 
-// pushRequest validates m and decodes it into req, reusing req's buffers if they are large enough. req shares no memory
+// decodePushRequest validates m and decodes it into req, reusing req's buffers if they are large enough. req shares no memory
 // with m.
-func pushRequest(req *wire.PushRequest, m *pspb.PushRequest) (err error) {
+func decodePushRequest(req *wire.PushRequest, m *pspb.PushRequest) (err error) {
 	if req.Header, err = decodeHeader(m.GetHeader()); err != nil {
 		return err
 	}
@@ -226,7 +226,7 @@ func pushRequest(req *wire.PushRequest, m *pspb.PushRequest) (err error) {
 	if req.Members, err = decodeRoundPartitions(m.GetMembers()); err != nil {
 		return err
 	}
-	if req.IDs, err = idTables(req.IDs, m.GetIds()); err != nil {
+	if req.IDs, err = decodeTableIDs(req.IDs, m.GetIds()); err != nil {
 		return err
 	}
 	if len(m.GetGrads()) > maxTables {
@@ -244,7 +244,7 @@ func pushRequest(req *wire.PushRequest, m *pspb.PushRequest) (err error) {
 			return err
 		}
 		own := &req.Blocks[i]
-		own.Tensor, own.Index, own.Values = int(b.GetTensor()), int(b.GetIndex()), copyValues(own.Values, b.GetValues())
+		own.Tensor, own.Index, own.Values = int(b.GetTensor()), int(b.GetIndex()), copyFromRawBytes(own.Values, b.GetValues())
 	}
 	req.Tag, err = decodeTag(m.GetTag())
 	return err
@@ -292,12 +292,12 @@ func decodeTag(m *pspb.Tag) (*wire.Tag, error) {
 	return t, nil
 }
 
-func fenceRequest(m *pspb.FenceRequest) (*wire.FenceRequest, error) {
+func decodeFenceRequest(m *pspb.FenceRequest) (*wire.FenceRequest, error) {
 	req := &wire.FenceRequest{Job: m.GetJob(), Generation: m.GetGeneration(), Partition: int(m.GetPartition()), Epoch: m.GetEpoch(), Routes: m.GetRoutes()}
 	return req, checkJobPartition(req.Job, req.Partition)
 }
 
-func snapshotRequest(m *pspb.SnapshotRequest) (*wire.SnapshotRequest, error) {
+func decodeSnapshotRequest(m *pspb.SnapshotRequest) (*wire.SnapshotRequest, error) {
 	if err := checkJobPartition(m.GetJob(), 0); err != nil {
 		return nil, err
 	}
@@ -312,8 +312,8 @@ func snapshotRequest(m *pspb.SnapshotRequest) (*wire.SnapshotRequest, error) {
 	}, nil
 }
 
-// blockMessages converts blocks to messages that share memory with the blocks.
-func blockMessages(blocks []wire.Block) []*pspb.Block {
+// encodeBlocks converts blocks to messages that share memory with the blocks.
+func encodeBlocks(blocks []wire.Block) []*pspb.Block {
 	if len(blocks) == 0 {
 		return nil
 	}

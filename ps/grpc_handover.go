@@ -24,7 +24,7 @@ const (
 
 // Adopt implements pspb.PSServer.
 func (s *service) Adopt(ctx context.Context, m *pspb.AdoptRequest) (*pspb.AdoptReply, error) {
-	req := &wire.AdoptRequest{
+	req := &wire.AdoptShardRequest{
 		Job: m.GetJob(), Generation: m.GetGeneration(), Routes: m.GetRoutes(), Shard: int(m.GetShard()),
 		Rest: m.GetRest(), Round: m.GetRound(), Cut: m.GetCut(),
 	}
@@ -50,7 +50,7 @@ func checkShard(job string, shard int, round int64, cut tidemill.Cut) error {
 
 // Copy implements pspb.PSServer.
 func (s *service) Copy(m *pspb.CopyRequest, stream grpc.ServerStreamingServer[pspb.Piece]) error {
-	req := &wire.CopyRequest{
+	req := &wire.CopyShardRequest{
 		Job: m.GetJob(), Generation: m.GetGeneration(), Routes: m.GetRoutes(), Shard: int(m.GetShard()), Copy: m.GetCopy(),
 		Rest: m.GetRest(), Round: m.GetRound(), Cut: m.GetCut(),
 	}
@@ -58,7 +58,7 @@ func (s *service) Copy(m *pspb.CopyRequest, stream grpc.ServerStreamingServer[ps
 		return err
 	}
 	return s.ps.Copy(stream.Context(), req, func(p *wire.ShardPiece) error {
-		out, err := pieceMessage(p)
+		out, err := encodePiece(p)
 		if err != nil {
 			return err
 		}
@@ -66,15 +66,15 @@ func (s *service) Copy(m *pspb.CopyRequest, stream grpc.ServerStreamingServer[ps
 	})
 }
 
-// pieceMessage converts p to a message that shares memory with p. The sender must not change p afterwards.
-func pieceMessage(p *wire.ShardPiece) (*pspb.Piece, error) {
+// encodePiece converts p to a message that shares memory with p. The sender must not change p afterwards.
+func encodePiece(p *wire.ShardPiece) (*pspb.Piece, error) {
 	m := &pspb.Piece{
 		Copy: p.Copy, Table: int32(p.Table), Ids: toRawBytes(p.IDs), Rows: toRawBytes(p.Rows), Aux: p.Aux, Overflow: p.Overflow, Left: p.Left,
 		Removed: toRawBytes(p.Removed),
 	}
 	if p.Since != nil {
 		var err error
-		if m.Since, err = sinceMessage(p.Since); err != nil {
+		if m.Since, err = encodeSince(p.Since); err != nil {
 			return nil, err
 		}
 	}
@@ -93,7 +93,7 @@ func pieceMessage(p *wire.ShardPiece) (*pspb.Piece, error) {
 }
 
 // Adopt implements wire.PS.
-func (c *client) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
+func (c *client) Adopt(ctx context.Context, req *wire.AdoptShardRequest) error {
 	if _, err := c.ps.Adopt(ctx, &pspb.AdoptRequest{
 		Job: req.Job, Generation: req.Generation, Routes: req.Routes, Shard: int32(req.Shard), Rest: req.Rest, Round: req.Round, Cut: req.Cut,
 	}); err != nil {
@@ -103,7 +103,7 @@ func (c *client) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
 }
 
 // Copy implements wire.PS.
-func (c *client) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.ShardPiece) error) error {
+func (c *client) Copy(ctx context.Context, req *wire.CopyShardRequest, piece func(*wire.ShardPiece) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the stream even if it was not read to the end
 	stream, err := c.ps.Copy(ctx, &pspb.CopyRequest{
@@ -176,8 +176,8 @@ func decodePiece(m *pspb.Piece) (*wire.ShardPiece, error) {
 // hundred blobs.
 const maxFacts = 1 << 20
 
-// sinceMessage converts s to a message that shares memory with s.
-func sinceMessage(s *wire.Since) (*pspb.Since, error) {
+// encodeSince converts s to a message that shares memory with s.
+func encodeSince(s *wire.Since) (*pspb.Since, error) {
 	facts, err := json.Marshal(s)
 	if err != nil {
 		return nil, err

@@ -55,7 +55,7 @@ const (
 const pieceValues = 1 << 16
 
 // Adopt implements wire.PS.
-func (s *Server) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
+func (s *Server) Adopt(ctx context.Context, req *wire.AdoptShardRequest) error {
 	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
 		return err
@@ -64,11 +64,11 @@ func (s *Server) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
 	if req.Rest {
 		ev.Kind, ev.Round, ev.Cut = core.Settle, req.Round, req.Cut
 	}
-	return j.callAndWait(ctx, ev, &call{done: make(chan error, 1)})
+	return j.callAndWait(ctx, ev, &waitingCall{done: make(chan error, 1)})
 }
 
 // Copy implements wire.PS.
-func (s *Server) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.ShardPiece) error) error {
+func (s *Server) Copy(ctx context.Context, req *wire.CopyShardRequest, piece func(*wire.ShardPiece) error) error {
 	j, err := s.jobIfLeaseHeld(req.Job)
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func (s *Server) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wi
 	if req.Rest {
 		ev.Kind, ev.Round, ev.Cut = core.CopyRest, req.Round, req.Cut
 	}
-	c := &call{done: make(chan error, 1)}
+	c := &waitingCall{done: make(chan error, 1)}
 	if err := j.callAndWait(ctx, ev, c); err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func (j *job) freezeOutgoingShard(e *core.Effect) (*frozenShard, error) {
 	}
 	g := &frozenShard{copy: e.Copy, since: h.since, ledger: e.Ledger}
 	for i, t := range sh.tables {
-		g.images = append(g.images, t.capture(&j.mu))
+		g.images = append(g.images, t.freezeRows(&j.mu))
 		if !e.Whole {
 			g.only = append(g.only, h.since[i].take())
 		}
@@ -133,7 +133,7 @@ func (j *job) freezeOutgoingShard(e *core.Effect) (*frozenShard, error) {
 		b.shared = true
 		g.blocks = append(g.blocks, b.Block)
 	}
-	g.aux = sh.admissions()
+	g.aux = sh.admissionSnapshotEntries()
 	if sh.home != nil {
 		aux, _, err := sh.home.capture()
 		if err != nil {
@@ -230,7 +230,7 @@ func (g *frozenShard) rowNumbers(table int) iter.Seq[int] {
 // put sets the row of id, inserting it if necessary.
 func (t *table) put(id uint64, values []float32) {
 	if row := t.find(id); row >= 0 {
-		t.writable(row)
+		t.rowForWriting(row)
 		t.store(row, values)
 		return
 	}
@@ -262,7 +262,7 @@ func (s *Server) startShardFetch(ctx context.Context, j *job, a *tidemill.Assign
 		if e.Kind == core.FetchRest {
 			ev.Kind = core.Settled
 		}
-		if ev.Err = s.receive(ctx, r, m, a, &e, ev); ev.Err != nil && ctx.Err() == nil {
+		if ev.Err = s.fetchShardFromOwner(ctx, r, m, a, &e, ev); ev.Err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Warn("a shard could not be taken over", "job", a.Job, "shard", e.Shard, "err", ev.Err)
 		}
 		j.mu.Lock()
@@ -271,8 +271,8 @@ func (s *Server) startShardFetch(ctx context.Context, j *job, a *tidemill.Assign
 	}()
 }
 
-// receive copies the shard from its owner into r, and sets ev.Copy or ev.Ledger.
-func (s *Server) receive(ctx context.Context, r *incomingShard, m *model.Model, a *tidemill.Assignment, e *core.Effect, ev *core.Event) error {
+// fetchShardFromOwner copies the shard from its owner into r, and sets ev.Copy or ev.Ledger.
+func (s *Server) fetchShardFromOwner(ctx context.Context, r *incomingShard, m *model.Model, a *tidemill.Assignment, e *core.Effect, ev *core.Event) error {
 	owner, ok := a.Members[a.Shards[e.Shard].Member]
 	if !ok || s.cfg.Peer == nil {
 		return fmt.Errorf("ps: shard %d has no reachable owner: %w", e.Shard, tidemill.ErrUnavailable)
@@ -293,7 +293,7 @@ func (s *Server) receive(ctx context.Context, r *incomingShard, m *model.Model, 
 		}
 		r.model, r.shard, r.since = m, newShard(m, e.Shard, len(a.Shards)), make([]*wire.Since, len(m.Layout.Tables))
 	}
-	req := &wire.CopyRequest{
+	req := &wire.CopyShardRequest{
 		Job: a.Job, Generation: a.Generation, Routes: a.Routes(), Shard: e.Shard, Copy: e.Copy,
 		Rest: e.Kind == core.FetchRest, Round: e.Round, Cut: e.Cut,
 	}
@@ -344,7 +344,7 @@ func (r *incomingShard) addPiece(p *wire.ShardPiece) error {
 	if p.Since != nil && r.since != nil {
 		r.since[p.Table] = p.Since
 	}
-	l := newLoader(r.model, make([]*shard, r.shard.number+1))
+	l := newSnapshotLoader(r.model, make([]*shard, r.shard.number+1))
 	l.shards[r.shard.number] = r.shard
 	for _, b := range p.Blocks {
 		if err := l.Block(r.shard.number, b); err != nil {
@@ -375,9 +375,9 @@ func (j *job) discardFetchedShard(shard int) {
 	}
 }
 
-// install makes a fetched shard part of the job. If whole is set, the shard's snapshot history is dropped, so the next
+// installFetchedShard makes a fetched shard part of the job. If whole is set, the shard's snapshot history is dropped, so the next
 // snapshot writes all of its rows. The caller holds mu.
-func (j *job) install(number int, whole bool) {
+func (j *job) installFetchedShard(number int, whole bool) {
 	r := j.arrivals[number]
 	delete(j.arrivals, number)
 	if len(j.owned) == 0 {

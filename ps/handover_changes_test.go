@@ -26,7 +26,7 @@ func (h *history) move() {
 		h.tab.since.dropBase()
 		return
 	}
-	m, err := sinceMessage(s)
+	m, err := encodeSince(s)
 	h.must(err)
 	data, err := proto.Marshal(m)
 	h.must(err)

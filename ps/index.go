@@ -55,11 +55,11 @@ const segmentLines = 1024
 // row. With more than 7/8 of the entries in use, too many lookups need a second bucket.
 func segmentMustGrow(m int, n int32) bool { return int(n)*8 >= m*lineSlots*7 }
 
-// bucketsOf returns the buckets (cache lines) of the index segment that a directory entry points to. asLines is its
+// bucketsOf returns the buckets (cache lines) of the index segment that a directory entry points to. bucketsAsKernelLines is its
 // inverse.
 func bucketsOf(l *kernel.Lines) []indexBucket { return unsafe.Slice((*indexBucket)(l.First), l.N) }
 
-func asLines(in []indexBucket, segment uint32) kernel.Lines {
+func bucketsAsKernelLines(in []indexBucket, segment uint32) kernel.Lines {
 	return kernel.Lines{First: (*kernel.Line)(&in[0]), N: uint32(len(in)), Number: segment}
 }
 
@@ -85,7 +85,7 @@ type index struct {
 }
 
 func newIndex() index {
-	return index{dir: []kernel.Lines{asLines(make([]indexBucket, 1), 0)}, segments: make([]segment, 1)}
+	return index{dir: []kernel.Lines{bucketsAsKernelLines(make([]indexBucket, 1), 0)}, segments: make([]segment, 1)}
 }
 
 // reserve sizes an empty index for n rows, so that inserting them moves no entries.
@@ -99,7 +99,7 @@ func (x *index) reserve(n int) {
 	*x = index{dir: make([]kernel.Lines, 1<<depth), depth: depth, segments: make([]segment, 1<<depth), maxMoved: x.maxMoved}
 	for i := range x.segments {
 		x.segments[i] = segment{depth: depth, low: uint32(i)}
-		x.dir[i] = asLines(make([]indexBucket, bucketCountFor(per)), uint32(i))
+		x.dir[i] = bucketsAsKernelLines(make([]indexBucket, bucketCountFor(per)), uint32(i))
 	}
 }
 
@@ -282,6 +282,6 @@ func (m *rehashBuffer) collect(c *rowStore, in []indexBucket) (rows []uint32, ha
 func (x *index) updateDirectory(number uint32, in []indexBucket) {
 	s := &x.segments[number]
 	for i := int(s.low); i < len(x.dir); i += 1 << s.depth {
-		x.dir[i] = asLines(in, number)
+		x.dir[i] = bucketsAsKernelLines(in, number)
 	}
 }

@@ -80,7 +80,7 @@ func TestIndexIsAMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 3))
 		same := rapid.SampledFrom([]uint64{0, 0, 0xff, 0xffffffff, 0xffffffffff}).Draw(t, "bits that all hashes share")
-		c, x, want := newCells(1, 1, quant.Float32), newIndex(), map[uint64]int{}
+		c, x, want := newRowStore(1, 1, quant.Float32), newIndex(), map[uint64]int{}
 		if n := rapid.SampledFrom([]int{-1, 0, 1, 700, 30_000}).Draw(t, "reserved"); n >= 0 {
 			x.reserve(n)
 		}
@@ -197,7 +197,7 @@ func TestTableTwin(t *testing.T) {
 			most = 1 + rng.Int64N(1000)
 		}
 		l := layout(ru, dim, rng.IntN(2) == 0, most)
-		l.Values = quant.Names()[rng.IntN(4)]
+		l.Values = quant.FormatNames()[rng.IntN(4)]
 		j := &job{model: &model.Model{Layout: snapshot.Layout{Tables: []snapshot.TableLayout{l, l}}}}
 		refs := make([]*naive, 2)
 		for s := range v {

@@ -49,7 +49,7 @@ func (s *idRanges) split(ids []uint64, v int, written bool) {
 	if most < 2 || runtime.GOMAXPROCS(0) == 1 {
 		return
 	}
-	if written && !byShard(ids, v) {
+	if written && !isSortedByShard(ids, v) {
 		return
 	}
 	n := 1
@@ -67,8 +67,8 @@ func (s *idRanges) split(ids []uint64, v int, written bool) {
 	s.n, s.cuts[n] = n, len(ids)
 }
 
-// byShard reports whether ids are sorted by shard.
-func byShard(ids []uint64, v int) bool {
+// isSortedByShard reports whether ids are sorted by shard.
+func isSortedByShard(ids []uint64, v int) bool {
 	last, falls := 0, 0
 	for _, id := range ids {
 		shard := tidemill.ShardOf(id, v)
@@ -160,12 +160,12 @@ func (g *taskGroup) call(i int) {
 	g.f(i)
 }
 
-// readTable runs readRows on each of the given parts of the ids, in parallel. It also runs additional tasks, by calling
+// readRowsInParallel runs readRows on each of the given parts of the ids, in parallel. It also runs additional tasks, by calling
 // other(i) for each i in [0, others). The caller holds mu.
-func (j *job) readTable(t int, dst []float32, ids []uint64, parts *idRanges, rows []int32, others int, other func(i int)) bool {
+func (j *job) readRowsInParallel(t int, dst []float32, ids []uint64, parts *idRanges, rows []int32, others int, other func(i int)) bool {
 	dim := j.model.Layout.Tables[t].Dim
 	var missing atomic.Bool
-	j.byShares(parts, others, other, func(lo, hi int) {
+	j.forEachIDRange(parts, others, other, func(lo, hi int) {
 		if !j.readRows(t, dst[lo*dim:hi*dim], ids[lo:hi], rows[lo:hi]) {
 			missing.Store(true)
 		}
@@ -173,11 +173,11 @@ func (j *job) readTable(t int, dst []float32, ids []uint64, parts *idRanges, row
 	return !missing.Load()
 }
 
-// updateTable runs updateRows on each of the given parts of the ids, in parallel. It also runs additional tasks, by
+// updateRowsInParallel runs updateRows on each of the given parts of the ids, in parallel. It also runs additional tasks, by
 // calling other(i) for each i in [0, others). The caller holds mu.
-func (j *job) updateTable(t int, ids []uint64, parts *idRanges, grads []float32, rows []int32, scale float32, before, k int64, others int, other func(i int)) {
+func (j *job) updateRowsInParallel(t int, ids []uint64, parts *idRanges, grads []float32, rows []int32, scale float32, before, k int64, others int, other func(i int)) {
 	dim := j.model.Layout.Tables[t].Dim
-	j.byShares(parts, others, other, func(lo, hi int) {
+	j.forEachIDRange(parts, others, other, func(lo, hi int) {
 		var some []int32
 		if rows != nil {
 			some = rows[lo:hi]
@@ -186,9 +186,9 @@ func (j *job) updateTable(t int, ids []uint64, parts *idRanges, grads []float32,
 	})
 }
 
-// byShares calls f with the bounds of each part of a table's ids. It also runs additional tasks, by calling other(i)
+// forEachIDRange calls f with the bounds of each part of a table's ids. It also runs additional tasks, by calling other(i)
 // for each i in [0, others). The calls run in parallel if there are several parts. The caller holds mu.
-func (j *job) byShares(parts *idRanges, others int, other func(i int), f func(lo, hi int)) {
+func (j *job) forEachIDRange(parts *idRanges, others int, other func(i int), f func(lo, hi int)) {
 	n := parts.n
 	if n == 1 {
 		f(0, parts.cuts[1])
@@ -206,13 +206,13 @@ func (j *job) byShares(parts *idRanges, others int, other func(i int), f func(lo
 	})
 }
 
-// rowHints holds the row numbers that the last pull found, indexed by partition and table. The following push has the
+// pulledRowNumbers holds the row numbers that the last pull found, indexed by partition and table. The following push has the
 // same ids in the same order (for a page table, a prefix of them), so it can skip the index lookup. A hint may be
 // outdated, so its user must compare the id.
-type rowHints [][][]int32
+type pulledRowNumbers [][][]int32
 
 // bufferForPull returns the buffer in which a pull of n ids from table t stores its row numbers.
-func (p *rowHints) bufferForPull(partition, t, n int) []int32 {
+func (p *pulledRowNumbers) bufferForPull(partition, t, n int) []int32 {
 	for len(*p) <= partition {
 		*p = append(*p, nil)
 	}
@@ -227,7 +227,7 @@ func (p *rowHints) bufferForPull(partition, t, n int) []int32 {
 // forPush returns the row numbers that the last pull found, for a push of n ids to a table with the given optimizer
 // rule. It returns nil if the partition's last pull was for other ids, as happens when a worker pulls for several of
 // its batches at once.
-func (p rowHints) forPush(partition, t, n int, rule optim.Rule) []int32 {
+func (p pulledRowNumbers) forPush(partition, t, n int, rule optim.Rule) []int32 {
 	if partition >= len(p) || t >= len(p[partition]) {
 		return nil
 	}

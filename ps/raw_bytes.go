@@ -27,7 +27,7 @@ func toRawBytes[T rawNumber](v []T) []byte {
 	if native {
 		return aliasAsBytes(v)
 	}
-	return encode(v)
+	return encodeLittleEndian(v)
 }
 
 // fromRawBytes decodes b and takes ownership of it: the result aliases b if possible. len(b) must be a multiple of the size
@@ -37,18 +37,18 @@ func fromRawBytes[T rawNumber](b []byte) []T {
 	if p := unsafe.Pointer(unsafe.SliceData(b)); native && uintptr(p)%uintptr(elementSize[T]()) == 0 {
 		return unsafe.Slice((*T)(p), len(b)/elementSize[T]())
 	}
-	return copyValues[T](nil, b)
+	return copyFromRawBytes[T](nil, b)
 }
 
-// copyValues returns a copy of the values encoded in b, reusing dst if it is large enough. len(b) must be a multiple of
+// copyFromRawBytes returns a copy of the values encoded in b, reusing dst if it is large enough. len(b) must be a multiple of
 // the size of T.
-func copyValues[T rawNumber](dst []T, b []byte) []T {
+func copyFromRawBytes[T rawNumber](dst []T, b []byte) []T {
 	n := len(b) / elementSize[T]()
 	dst = slices.Grow(dst[:0], n)[:n]
 	if native {
 		copy(aliasAsBytes(dst), b)
 	} else {
-		decode(dst, b)
+		decodeLittleEndian(dst, b)
 	}
 	return dst
 }
@@ -64,8 +64,8 @@ func aliasAsBytes[T rawNumber](v []T) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(v))), len(v)*elementSize[T]())
 }
 
-// encode and decode define the little-endian wire format, independently of the machine's byte order.
-func encode[T rawNumber](v []T) []byte {
+// encodeLittleEndian and decode define the little-endian wire format, independently of the machine's byte order.
+func encodeLittleEndian[T rawNumber](v []T) []byte {
 	b := make([]byte, 0, len(v)*elementSize[T]())
 	switch v := any(v).(type) {
 	case []uint64:
@@ -80,7 +80,7 @@ func encode[T rawNumber](v []T) []byte {
 	return b
 }
 
-func decode[T rawNumber](dst []T, b []byte) {
+func decodeLittleEndian[T rawNumber](dst []T, b []byte) {
 	switch dst := any(dst).(type) {
 	case []uint64:
 		for i := range dst {

@@ -28,24 +28,24 @@ func TestRaw(t *testing.T) {
 		if i := n - 1; i >= 0 {
 			values[i] = math.Float32frombits(0x7f800001) // a signalling NaN
 		}
-		if !bytes.Equal(toRawBytes(ids), encode(ids)) || !bytes.Equal(toRawBytes(values), encode(values)) {
+		if !bytes.Equal(toRawBytes(ids), encodeLittleEndian(ids)) || !bytes.Equal(toRawBytes(values), encodeLittleEndian(values)) {
 			t.Fatalf("%d values: memory and the written rule differ", n)
 		}
 		for shift := range 9 {
-			wide := append(make([]byte, shift), encode(ids)...)[shift:]
-			narrow := append(make([]byte, shift), encode(values)...)[shift:]
+			wide := append(make([]byte, shift), encodeLittleEndian(ids)...)[shift:]
+			narrow := append(make([]byte, shift), encodeLittleEndian(values)...)[shift:]
 			again := make([]uint64, n)
-			decode(again, wide)
+			decodeLittleEndian(again, wide)
 			if !slices.Equal(fromRawBytes[uint64](wide), ids) || !slices.Equal(again, ids) {
 				t.Fatalf("%d ids, shifted by %d: other ids came back", n, shift)
 			}
 			portable := make([]float32, n)
-			decode(portable, narrow)
+			decodeLittleEndian(portable, narrow)
 			if !slices.Equal(bitsOf(fromRawBytes[float32](narrow)), bitsOf(values)) || !slices.Equal(bitsOf(portable), bitsOf(values)) {
 				t.Fatalf("%d values, shifted by %d: other bits came back", n, shift)
 			}
 			dst := make([]float32, 3, 64)
-			if got := copyValues(dst, narrow); !slices.Equal(bitsOf(got), bitsOf(values)) || n > 0 && &got[0] != &dst[0] {
+			if got := copyFromRawBytes(dst, narrow); !slices.Equal(bitsOf(got), bitsOf(values)) || n > 0 && &got[0] != &dst[0] {
 				t.Fatalf("%d values: not copied in place", n)
 			}
 		}

@@ -52,18 +52,18 @@ func isSummedPerRound(rule optim.Rule) bool {
 type roundSum struct {
 	job     *job
 	model   *model.Model
-	mean    bool         // gradients are weighted by their share of the round's examples
-	partial bool         // the model also has tables or tensors that are not summable
-	tables  []int        // indexes of the summable tables
-	rules   []optim.Rule // optimizers, indexed by tensor
-	blocks  [][]blockSum // indexed by tensor and block; nil for a tensor that is not summable
-	task    func(i int)  // the method value runTask, created once because creating it allocates
+	mean    bool               // gradients are weighted by their share of the round's examples
+	partial bool               // the model also has tables or tensors that are not summable
+	tables  []int              // indexes of the summable tables
+	rules   []optim.Rule       // optimizers, indexed by tensor
+	blocks  [][]blockGradients // indexed by tensor and block; nil for a tensor that is not summable
+	task    func(i int)        // the method value runTask, created once because creating it allocates
 
 	// The other fields describe the current round.
 	before, examples int64
 	terms            []weightedPush // the pushes that have examples, by ascending partition
-	groups           []shardGroup
-	pushedBlocks     []*blockSum
+	groups           []shardGroupIDs
+	pushedBlocks     []*blockGradients
 }
 
 // weightedPush is a push and its share of the round's examples.
@@ -72,8 +72,8 @@ type weightedPush struct {
 	share float32
 }
 
-// shardGroup lists the pushed ids of some consecutive shards.
-type shardGroup struct {
+// shardGroupIDs lists the pushed ids of some consecutive shards.
+type shardGroupIDs struct {
 	spans   [][]pushIDRange // indexed by table; each list is in the order of the round's pushes
 	updated int             // number of distinct ids in all tables
 }
@@ -81,8 +81,8 @@ type shardGroup struct {
 // pushIDRange is the range [from, end) of one push's ids in one table.
 type pushIDRange struct{ term, from, end int32 }
 
-// blockSum lists the gradients that were pushed for a dense block, in the order of the round's pushes.
-type blockSum struct {
+// blockGradients lists the gradients that were pushed for a dense block, in the order of the round's pushes.
+type blockGradients struct {
 	tensor, index int
 	grads         [][]float32
 	shares        []float32 // the factor of each gradient in the sum
@@ -90,7 +90,7 @@ type blockSum struct {
 
 func newRoundSum(j *job) *roundSum {
 	m := j.model
-	s := &roundSum{job: j, model: m, blocks: make([][]blockSum, len(m.Layout.Tensors))}
+	s := &roundSum{job: j, model: m, blocks: make([][]blockGradients, len(m.Layout.Tensors))}
 	s.mean = m.Spec.Train.Reduction != tidemill.ReduceSum && m.Spec.Architecture.Kind != tidemill.Auto
 	s.task = s.runTask
 	for t, o := range m.Sparse {
@@ -107,7 +107,7 @@ func newRoundSum(j *job) *roundSum {
 			continue
 		}
 		for b := range l.Blocks() {
-			s.blocks[t] = append(s.blocks[t], blockSum{tensor: t, index: b})
+			s.blocks[t] = append(s.blocks[t], blockGradients{tensor: t, index: b})
 		}
 	}
 	return s
@@ -127,7 +127,7 @@ func (s *roundSum) apply(round []core.Effect) {
 			s.terms = append(s.terms, weightedPush{p, float32(float64(p.Examples) / float64(s.examples))})
 		}
 	}
-	s.listIDs()
+	s.groupIDsByShard()
 	values := s.listBlocks()
 	tasks := len(s.groups) + len(s.pushedBlocks)
 	if len(s.groups) > 1 || values >= parallelValues {
@@ -142,7 +142,7 @@ func (s *roundSum) apply(round []core.Effect) {
 	}
 	for _, sh := range j.owned {
 		for _, t := range s.tables {
-			sh.tables[t].expire(s.before, s.examples)
+			sh.tables[t].removeRarelyUsedRows(s.before, s.examples)
 		}
 	}
 }
@@ -157,9 +157,9 @@ func (s *roundSum) release() {
 	s.terms, s.pushedBlocks = s.terms[:0], s.pushedBlocks[:0]
 }
 
-// listIDs divides the shards into groups and lists the ids of each. Workers send ids in the order of their shards, which gives
+// groupIDsByShard divides the shards into groups and lists the ids of each. Workers send ids in the order of their shards, which gives
 // one span per push, table and group. Any other order gives more spans.
-func (s *roundSum) listIDs() {
+func (s *roundSum) groupIDsByShard() {
 	total, v := 0, len(s.job.shards)
 	for _, p := range s.terms {
 		for _, t := range s.tables {
@@ -179,7 +179,7 @@ func (s *roundSum) listIDs() {
 	for i, p := range s.terms {
 		for _, t := range s.tables {
 			for from, ids := 0, p.IDs[t]; from < len(ids); {
-				group, n := leadingGroup(ids[from:], v, shift)
+				group, n := leadingShardGroup(ids[from:], v, shift)
 				spans := &s.groups[group].spans[t]
 				*spans = append(*spans, pushIDRange{int32(i), int32(from), int32(from + n)})
 				from += n
@@ -188,8 +188,8 @@ func (s *roundSum) listIDs() {
 	}
 }
 
-// leadingGroup returns the group of the first id, and the number of leading ids that are in that group.
-func leadingGroup(ids []uint64, v, shift int) (group, n int) {
+// leadingShardGroup returns the group of the first id, and the number of leading ids that are in that group.
+func leadingShardGroup(ids []uint64, v, shift int) (group, n int) {
 	shift &= 63 // lets the compiler omit a range check in the loop
 	group = tidemill.ShardOf(ids[0], v) >> shift
 	n = 1
@@ -219,7 +219,7 @@ func (s *roundSum) listBlocks() (values int) {
 
 // runTask sums and applies the gradients of one group of shards or of one block. Different tasks may run concurrently.
 func (s *roundSum) runTask(i int) {
-	a := accumulators.Get().(*accumulator)
+	a := accumulators.Get().(*gradientAccumulator)
 	defer accumulators.Put(a)
 	if i >= len(s.groups) {
 		s.updateBlock(a, s.pushedBlocks[i-len(s.groups)])
@@ -234,7 +234,7 @@ func (s *roundSum) runTask(i int) {
 }
 
 // updateBlock sums and applies the gradients of a block.
-func (s *roundSum) updateBlock(a *accumulator, b *blockSum) {
+func (s *roundSum) updateBlock(a *gradientAccumulator, b *blockGradients) {
 	rule, level := s.rules[b.tensor], kernel.Best()
 	_, moving := rule.(optim.Moving)
 	a.zero(len(b.grads[0]))
@@ -249,7 +249,7 @@ func (s *roundSum) updateBlock(a *accumulator, b *blockSum) {
 }
 
 // updateTable sums and applies the gradients of some spans of table t, and returns the number of distinct ids in them.
-func (s *roundSum) updateTable(a *accumulator, t int, spans []pushIDRange) int {
+func (s *roundSum) updateTable(a *gradientAccumulator, t int, spans []pushIDRange) int {
 	total := 0
 	for _, sp := range spans {
 		total += int(sp.end - sp.from)
@@ -284,8 +284,8 @@ func (s *roundSum) updateTable(a *accumulator, t int, spans []pushIDRange) int {
 	return a.distinct
 }
 
-// accumulator is the working memory of a task: a set of ids, and the sums of their gradients.
-type accumulator struct {
+// gradientAccumulator is the working memory of a task: a set of ids, and the sums of their gradients.
+type gradientAccumulator struct {
 	slots     []int32 // hash table with linear probing; a slot holds 1 plus an index into the field ids, or 0 if it is free
 	distinct  int     // number of ids in the set
 	ids       []uint64
@@ -296,17 +296,17 @@ type accumulator struct {
 	ones      []float32
 }
 
-var accumulators = sync.Pool{New: func() any { return new(accumulator) }}
+var accumulators = sync.Pool{New: func() any { return new(gradientAccumulator) }}
 
 // reset empties the set and prepares it for n insertions.
-func (a *accumulator) reset(n int) {
+func (a *gradientAccumulator) reset(n int) {
 	a.slots = resize(a.slots, 4<<bits.Len(uint(n))) // at most a quarter full, so collisions are rare
 	clear(a.slots)
 	a.distinct, a.ids, a.hints, a.positions = 0, resize(a.ids, n), resize(a.hints, n), slices.Grow(a.positions[:0], n)
 }
 
 // insert adds ids to the set and appends their positions. hints is nil or as long as ids.
-func (a *accumulator) insert(ids []uint64, hints []int32) {
+func (a *gradientAccumulator) insert(ids []uint64, hints []int32) {
 	from := len(a.positions)
 	a.positions = a.positions[:from+len(ids)]
 	positions := a.positions[from:]
@@ -340,20 +340,20 @@ func insertIDs(positions []int32, ids []uint64, slots []int32, set []uint64, n i
 }
 
 // zero resets the accumulator to n sums of 0.
-func (a *accumulator) zero(n int) {
+func (a *gradientAccumulator) zero(n int) {
 	a.sums = resize(a.sums, n)
 	clear(a.sums)
 }
 
 // scaled returns weight·x. The result is valid until the next call.
-func (a *accumulator) scaled(x []float32, weight float32) []float32 {
+func (a *gradientAccumulator) scaled(x []float32, weight float32) []float32 {
 	a.products = append(a.products[:0], x...)
 	kernel.Best().Scale(a.products, weight)
 	return a.products
 }
 
 // addRows adds weight·grads [len(positions) × dim] to the sums at the given positions.
-func (a *accumulator) addRows(positions []int32, grads []float32, dim int, weight float32) {
+func (a *gradientAccumulator) addRows(positions []int32, grads []float32, dim int, weight float32) {
 	if dim == 1 {
 		sums, grads := a.sums, grads[:len(positions)]
 		for i, at := range positions {

@@ -109,7 +109,7 @@ func applyEffects(j *job, before int64, round []*wire.PushRequest) (effects []co
 
 // pullFor pulls the ids of a push, which leaves row hints.
 func pullFor(t testing.TB, j *job, req *wire.PushRequest, into *wire.PullReply) {
-	must(t, j.read(&wire.PullRequest{Header: req.Header, IDs: req.IDs, Apart: true}, splitTableIDs(nil, req.IDs, len(j.shards), false), into))
+	must(t, j.servePull(&wire.PullRequest{Header: req.Header, IDs: req.IDs, Apart: true}, splitTableIDs(nil, req.IDs, len(j.shards), false), into))
 }
 
 // tableBits returns the ids and values of table t, in the order of shards and row numbers.

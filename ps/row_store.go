@@ -51,7 +51,7 @@ type freeCells struct {
 	held []int
 }
 
-func newCells(width, dim int, format quant.Format) rowStore {
+func newRowStore(width, dim int, format quant.Format) rowStore {
 	c := rowStore{width: width, dim: dim, format: format, words: format.Words(dim)}
 	c.Shift = maxShift
 	c.stride = idFloats + c.words + width - dim

@@ -92,7 +92,7 @@ func (s *Server) assign(ctx context.Context, a tidemill.Assignment) {
 	}
 	if j == nil {
 		j = &job{
-			name: a.Job, log: s.cfg.Logger, record: s.cfg.Record, calls: map[uint64]*call{}, core: core.New(a.Spec.Train.Staleness),
+			name: a.Job, log: s.cfg.Logger, record: s.cfg.Record, calls: map[uint64]*waitingCall{}, core: core.New(a.Spec.Train.Staleness),
 			arrivals: map[int]*incomingShard{}, handouts: map[int]*outgoingShard{},
 		}
 		s.jobs[a.Job] = j
@@ -114,7 +114,7 @@ func (s *Server) assign(ctx context.Context, a tidemill.Assignment) {
 	}
 	j.assigned = a
 	j.fetch = func(e core.Effect) { s.startShardFetch(ctx, j, &a, e) }
-	j.restore = func(uint64) { s.reload(ctx, j, &a, slices.Contains(mine, true)) }
+	j.restore = func(uint64) { s.reloadShards(ctx, j, &a, slices.Contains(mine, true)) }
 	had := len(j.owned)
 	j.step(&core.Event{
 		Kind: core.Assign, Seq: a.Seq, Generation: a.Generation, Epochs: epochs, Routes: a.Routes(), Shards: mine, Cut: order.Start(&a),
@@ -124,10 +124,10 @@ func (s *Server) assign(ctx context.Context, a tidemill.Assignment) {
 	}
 }
 
-// reload drops the job's shards and, if the argument loads is true, starts to restore the shards of an assignment. No
+// reloadShards drops the job's shards and, if the argument loads is true, starts to restore the shards of an assignment. No
 // request is answered from the old shards. Their memory, and that of an unfinished restore, is freed first, so that the
 // server never holds two states. The caller holds the job's mu.
-func (s *Server) reload(ctx context.Context, j *job, a *tidemill.Assignment, loads bool) {
+func (s *Server) reloadShards(ctx context.Context, j *job, a *tidemill.Assignment, loads bool) {
 	large, stopEarlier := j.tableBytes() >= largeTables, j.stopRestore
 	j.shards, j.owned = nil, nil
 	j.shardCount.Store(0)
@@ -156,20 +156,20 @@ func (s *Server) reload(ctx context.Context, j *job, a *tidemill.Assignment, loa
 			debug.FreeOSMemory()
 		}
 		if loads {
-			s.restore(ctx, j, *a)
+			s.restoreAndInstallShards(ctx, j, *a)
 		}
 	})
 }
 
-// restore loads this member's shards as of the assignment's snapshot and installs them,
+// restoreAndInstallShards loads this member's shards as of the assignment's snapshot and installs them,
 // unless a newer generation has begun meanwhile.
-func (s *Server) restore(ctx context.Context, j *job, a tidemill.Assignment) {
+func (s *Server) restoreAndInstallShards(ctx context.Context, j *job, a tidemill.Assignment) {
 	log := s.cfg.Logger.With("job", a.Job, "generation", a.Generation)
 	var m *model.Model
 	var shards []*shard
 	for wait := (retry.Backoff{First: 50 * time.Millisecond, Most: 2 * time.Second}); ; {
 		var err error
-		if m, shards, err = s.load(ctx, a); err == nil {
+		if m, shards, err = s.loadShards(ctx, a); err == nil {
 			break
 		}
 		if ctx.Err() != nil {
@@ -178,7 +178,7 @@ func (s *Server) restore(ctx context.Context, j *job, a tidemill.Assignment) {
 		log.Error("cannot restore shards", "snapshot", a.Snapshot, "err", err)
 		j.mu.Lock()
 		g, _ := j.core.Generation()
-		if g == a.Generation && !wire.Transient(err) {
+		if g == a.Generation && !wire.IsTransient(err) {
 			// The error is permanent. Requests receive it from now on, which fails the job.
 			j.fault = fmt.Errorf("ps: restore snapshot %d: %w", a.Snapshot, err)
 			g = 0
@@ -208,7 +208,7 @@ func (s *Server) restore(ctx context.Context, j *job, a tidemill.Assignment) {
 	log.Info("shards restored", "shards", len(j.owned), "snapshot", a.Snapshot, "examples", a.Examples)
 }
 
-func (s *Server) load(ctx context.Context, a tidemill.Assignment) (*model.Model, []*shard, error) {
+func (s *Server) loadShards(ctx context.Context, a tidemill.Assignment) (*model.Model, []*shard, error) {
 	schema, err := model.DecodeSchema(a.Schema)
 	if err != nil {
 		return nil, nil, err
@@ -235,7 +235,7 @@ func (s *Server) load(ctx context.Context, a tidemill.Assignment) (*model.Model,
 		return nil, nil, err
 	}
 	want := func(shard int) bool { return shard < len(shards) && shards[shard] != nil }
-	l := newLoader(m, shards)
+	l := newSnapshotLoader(m, shards)
 	l.reserve(man.Parts)
 	if err := snapshot.ReadShards(ctx, s.cfg.Bucket, man.Parts, m.Layout, want, l); err != nil {
 		return nil, nil, err
@@ -267,7 +267,7 @@ func (s *Server) Pull(ctx context.Context, req *wire.PullRequest, into *wire.Pul
 	if err != nil {
 		return err
 	}
-	c := calls.Get().(*call)
+	c := calls.Get().(*waitingCall)
 	c.pull, c.reply, c.ids = req, into, splitTableIDs(c.ids[:0], req.IDs, int(j.shardCount.Load()), false)
 	err = j.callAndWait(ctx, &core.Event{
 		Kind: core.Pull, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch, Round: req.Round, After: req.After,
@@ -283,7 +283,7 @@ func (s *Server) Push(ctx context.Context, req *wire.PushRequest) error {
 	if err != nil {
 		return err
 	}
-	c := calls.Get().(*call)
+	c := calls.Get().(*waitingCall)
 	c.push = req
 	err = j.callAndWait(ctx, &core.Event{
 		Kind: core.Push, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch, Round: req.Round,
@@ -300,7 +300,7 @@ func (s *Server) Fence(ctx context.Context, req *wire.FenceRequest) (wire.Partit
 	if err != nil {
 		return wire.PartitionProgress{}, err
 	}
-	c := calls.Get().(*call)
+	c := calls.Get().(*waitingCall)
 	err = j.callAndWait(ctx, &core.Event{Kind: core.Fence, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch}, c)
 	held := c.held
 	calls.Put(c)
@@ -313,13 +313,13 @@ func (s *Server) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked
 	if err != nil {
 		return wire.WrittenSnapshotPart{}, err
 	}
-	c := &call{done: make(chan error, 1), snap: req}
+	c := &waitingCall{done: make(chan error, 1), snap: req}
 	if err := j.callAndWait(ctx, &core.Event{
 		Kind: core.Snapshot, Generation: req.Generation, Routes: req.Routes, Number: req.Number, Base: req.Base, Round: req.Round, Cut: req.Cut,
 	}, c); err != nil {
 		return wire.WrittenSnapshotPart{}, err
 	}
-	defer j.release(c.image)
+	defer j.releaseCapture(c.image)
 	marked()
 	j.mu.Lock()
 	epoch := j.assigned.Seq

@@ -201,7 +201,7 @@ func BenchmarkRestore(b *testing.B) {
 		for s, tab := range big.shards {
 			shards = append(shards, &shard{number: s, tables: []*table{newTable(tab.layout, tab.rule, 0, 1, s, len(big.shards))}})
 		}
-		l := newLoader(&model.Model{Layout: big.layout}, shards)
+		l := newSnapshotLoader(&model.Model{Layout: big.layout}, shards)
 		l.reserve([]snapshot.Part{part})
 		must(b, snapshot.ReadShards(b.Context(), bucket, []snapshot.Part{part}, big.layout, nil, l))
 		must(b, l.verifyDigests(&snapshot.Manifest{Parts: []snapshot.Part{part}}))

@@ -24,7 +24,7 @@ type table struct {
 	name    uint64
 	maxRows int // maximum number of rows in this shard; 0 means no limit
 	// admission decides which ids get a row. If it is nil, all ids do.
-	admission *admission
+	admission *rowAdmission
 
 	// overflow counts the updates of new ids that found the table full. These ids share the row sparse.FallbackID,
 	// which does not count towards the row limit.
@@ -45,12 +45,12 @@ func newTable(layout snapshot.TableLayout, rule optim.Rule, decay float64, seed 
 		panic("ps: unknown table value format " + layout.Values + ", which spec validation should have rejected")
 	}
 	t := &table{
-		rowStore: newCells(layout.Width(), layout.Dim, format), index: newIndex(),
+		rowStore: newRowStore(layout.Width(), layout.Dim, format), index: newIndex(),
 		layout: layout, decay: decay, rule: rule, seed: seed, name: tidemill.Hash(layout.Name),
 		fresh: make([]float32, layout.Width()), fallback: sparse.FallbackID(shard),
 	}
 	t.rounding = tidemill.Mix(seed^0xa54ff53a5f1d36f1) ^ t.name
-	t.admission = newAdmission(layout.Admit, seed, t.name, v)
+	t.admission = newRowAdmission(layout.Admit, seed, t.name, v)
 	if layout.MaxRows > 0 {
 		t.maxRows = int(max(1, layout.MaxRows/int64(v)))
 	}
@@ -74,12 +74,12 @@ func (t *table) find(id uint64) int { return t.index.find(&t.rowStore, id, tidem
 // -1) reads as its initial weights, or as the fallback row if the table is full.
 func (t *table) read(dst []float32, id uint64, row int) {
 	if row < 0 && t.layout.Lasts > 0 {
-		t.missingPage(dst)
+		t.writeMissingPageReply(dst)
 		return
 	}
 	if row < 0 && t.full() {
 		if t.hasFadingCounts() {
-			engine.NoRoom(dst)
+			engine.WriteTableFullRow(dst)
 			return
 		}
 		row = t.find(t.fallback)
@@ -129,16 +129,16 @@ func (t *table) update(id uint64, row int, grad []float32, scale float32, before
 	var r []float32
 	fresh := row < 0
 	if fresh {
-		r = t.initial(id, before)
+		r = t.initialRow(id, before)
 	} else {
-		r = t.writable(row)
+		r = t.rowForWriting(row)
 	}
 	if t.layout.Uses {
 		t.countRowUse(r)
 	}
 	w, state := t.layout.Weight(r), t.layout.OptimizerState(r)
 	if t.layout.Average {
-		catchUp(t.layout.AveragedWeights(r), w, t.decay, before-int64(t.layout.AveragedAt(r)))
+		advanceIdleAverage(t.layout.AveragedWeights(r), w, t.decay, before-int64(t.layout.AveragedAt(r)))
 	}
 	t.rule.Apply(w, state, grad, scale)
 	if t.format != quant.Float32 {
@@ -159,20 +159,20 @@ func (t *table) update(id uint64, row int, grad []float32, scale float32, before
 // examples are counted only once.
 func (t *table) advanceAverage(r []float32, before, k int64) {
 	now := before + k
-	catchUp(t.layout.AveragedWeights(r), t.layout.Weight(r), t.decay, now-max(before, int64(t.layout.AveragedAt(r))))
+	advanceIdleAverage(t.layout.AveragedWeights(r), t.layout.Weight(r), t.decay, now-max(before, int64(t.layout.AveragedAt(r))))
 	t.layout.SetAveragedAt(r, uint64(now))
 }
 
-// catchUp advances the average avg by n examples during which the weights stayed at w.
-func catchUp(avg, w []float32, decay float64, n int64) {
+// advanceIdleAverage advances the average avg by n examples during which the weights stayed at w.
+func advanceIdleAverage(avg, w []float32, decay float64, n int64) {
 	if n > 0 {
-		snapshot.CatchUp(avg, w, avg, decay, uint64(n))
+		snapshot.AdvanceMovingAverage(avg, w, avg, decay, uint64(n))
 	}
 }
 
-// initial returns a new row for id, with initial weights and an average equal to them. The result is valid until the
+// initialRow returns a new row for id, with initial weights and an average equal to them. The result is valid until the
 // next call.
-func (t *table) initial(id uint64, examples int64) []float32 {
+func (t *table) initialRow(id uint64, examples int64) []float32 {
 	r := t.fresh
 	clear(r)
 	w := t.layout.Weight(r)
@@ -232,9 +232,9 @@ func (t *table) canUpdateInPlace() bool {
 	return len(t.watchers)+len(t.images)+t.dead.len() == 0 && !t.layout.Uses && !t.layout.Average
 }
 
-// writable returns the values of a row for modification. It marks the row as changed for all watchers, and saves its
+// rowForWriting returns the values of a row for modification. It marks the row as changed for all watchers, and saves its
 // old values in all images.
-func (t *table) writable(row int) []float32 {
+func (t *table) rowForWriting(row int) []float32 {
 	r := t.row(row)
 	t.since.changed(t, row, r)
 	if t.sinceDelta != nil {

@@ -64,14 +64,14 @@ func (m *naive) apply(seed, id uint64, grad []float32, before, k int64) {
 	}
 	w, avg := m.layout.Weight(r), m.layout.AveragedWeights(r)
 	if m.layout.Average && before > int64(m.layout.AveragedAt(r)) {
-		snapshot.CatchUp(avg, w, avg, m.decay, uint64(before)-m.layout.AveragedAt(r))
+		snapshot.AdvanceMovingAverage(avg, w, avg, m.decay, uint64(before)-m.layout.AveragedAt(r))
 	}
 	m.rule.Apply(w, m.layout.OptimizerState(r), grad, 1)
 	format, _ := quant.Parse(m.layout.Values)
 	format.Round(w, tidemill.Mix(seed^0xa54ff53a5f1d36f1)^tidemill.Hash(m.layout.Name)^tidemill.Mix(id+uint64(before)*0x9e3779b97f4a7c15))
 	if m.layout.Average {
 		now := uint64(before + k)
-		snapshot.CatchUp(avg, w, avg, m.decay, now-max(uint64(before), m.layout.AveragedAt(r)))
+		snapshot.AdvanceMovingAverage(avg, w, avg, m.decay, now-max(uint64(before), m.layout.AveragedAt(r)))
 		m.layout.SetAveragedAt(r, now)
 	}
 	m.rows[id] = r
@@ -115,7 +115,7 @@ func same(img *frozenTable, want map[uint64][]float32) string {
 
 // TestImagesAreCopiedTogether checks that a snapshot and a handover can read the rows of one table concurrently.
 func TestImagesAreCopiedTogether(t *testing.T) {
-	for _, values := range quant.Names() {
+	for _, values := range quant.FormatNames() {
 		l := layout(optim.SGD{}, 8, false, 0)
 		l.Values = values
 		tab := newTable(l, optim.SGD{}, 0.99, 1, 0, 1)
@@ -126,10 +126,10 @@ func TestImagesAreCopiedTogether(t *testing.T) {
 		}
 		var mu sync.RWMutex
 		want := make([]float32, len(rows)*l.Width())
-		tab.capture(&mu).Copy(want, rows)
+		tab.freezeRows(&mu).Copy(want, rows)
 		var both sync.WaitGroup
 		for range 2 {
-			img := tab.capture(&mu)
+			img := tab.freezeRows(&mu)
 			both.Go(func() {
 				got := make([]float32, len(want))
 				for range 20 {
@@ -158,7 +158,7 @@ func TestTableAndItsImages(t *testing.T) {
 			most = 1 + rng.Int64N(700)
 		}
 		l := layout(ru, dim, rng.IntN(2) == 0, most)
-		l.Values = quant.Names()[rng.IntN(4)]
+		l.Values = quant.FormatNames()[rng.IntN(4)]
 		tab := newTable(l, ru, 0.99, seed, 0, 1)
 		ref := &naive{layout: l, rule: ru, decay: 0.99, rows: map[uint64][]float32{}}
 		type captured struct {
@@ -204,7 +204,7 @@ func TestTableAndItsImages(t *testing.T) {
 			},
 			"capture": func(r *rapid.T) {
 				if len(held) < 4 {
-					held = append(held, captured{tab.capture(&sync.RWMutex{}), maps.Clone(ref.rows)})
+					held = append(held, captured{tab.freezeRows(&sync.RWMutex{}), maps.Clone(ref.rows)})
 				}
 			},
 			"release": func(r *rapid.T) {
@@ -229,7 +229,7 @@ func TestTableAndItsImages(t *testing.T) {
 				r.Fatalf("image: %s", diff)
 			}
 		}
-		if diff := same(tab.capture(&sync.RWMutex{}), ref.rows); diff != "" {
+		if diff := same(tab.freezeRows(&sync.RWMutex{}), ref.rows); diff != "" {
 			r.Fatalf("table: %s", diff)
 		}
 	})
@@ -368,7 +368,7 @@ func TestAverages(t *testing.T) {
 		l := layout(r, 2, true, 0)
 		tab := newTable(l, r, decay, seed, 0, 1)
 		tl := snapshot.TensorLayout{TensorSpec: tidemill.TensorSpec{Name: "w", Shape: []int{2}, Init: l.Init}, Average: true}
-		blk := newBlock(oneTensor(tl, r, seed), 0, 0)
+		blk := newDenseBlock(oneTensor(tl, r, seed), 0, 0)
 		const id = 42
 		var rowAvg, blkAvg [2]float64
 		w, grad := make([]float32, 2), make([]float32, 2)
@@ -408,7 +408,7 @@ func TestAverages(t *testing.T) {
 		if known {
 			row := tab.row(tab.find(id))
 			got := make([]float32, 2)
-			snapshot.CatchUp(got, l.Weight(row), l.AveragedWeights(row), decay, uint64(examples)-l.AveragedAt(row))
+			snapshot.AdvanceMovingAverage(got, l.Weight(row), l.AveragedWeights(row), decay, uint64(examples)-l.AveragedAt(row))
 			for i := range got {
 				if math.Abs(float64(got[i])-rowAvg[i]) > 1e-6 {
 					rt.Fatalf("row average %v, want %v", got, rowAvg)
@@ -416,7 +416,7 @@ func TestAverages(t *testing.T) {
 			}
 		}
 		got := make([]float32, 2)
-		snapshot.CatchUp(got, blk.Weight, blk.Average, decay, uint64(examples)-blk.At)
+		snapshot.AdvanceMovingAverage(got, blk.Weight, blk.Average, decay, uint64(examples)-blk.At)
 		for i := range got {
 			if math.Abs(float64(got[i])-blkAvg[i]) > 1e-6 {
 				rt.Fatalf("block average %v, want %v", got, blkAvg)
@@ -434,7 +434,7 @@ func TestBlockImages(t *testing.T) {
 		l := snapshot.TensorLayout{
 			TensorSpec: tidemill.TensorSpec{Name: "w", Shape: []int{n}, Init: tidemill.Init{Kind: tidemill.InitUniform, Scale: 1}}, Average: average,
 		}
-		b := newBlock(oneTensor(l, r, 9), 0, 1)
+		b := newDenseBlock(oneTensor(l, r, 9), 0, 1)
 		whole := make([]float32, n)
 		l.Init.Fill(whole, 9, tidemill.Hash("w"), 0, 0)
 		if !slices.Equal(b.Weight, whole[tidemill.BlockSize:]) {

@@ -31,7 +31,7 @@ func (w *work) end(t *testing.T, c *cluster, number int64) ending {
 	if home == nil {
 		t.Fatal("nobody owns the home shard")
 	}
-	e := ending{digest: snapshot.SumParts(parts), home: *home, examples: examples}
+	e := ending{digest: snapshot.DigestOfParts(parts), home: *home, examples: examples}
 	for i, p := range c.ps {
 		if !c.owns()[i] {
 			continue
@@ -101,7 +101,7 @@ func TestAsynchronous(t *testing.T) {
 				}
 				parts, _, _, err := w.snapshot(context.Background(), c, 1, w.last())
 				must(t, err)
-				d := snapshot.SumParts(parts)
+				d := snapshot.DigestOfParts(parts)
 				if i == 0 {
 					first = d
 				} else if d != first {
@@ -148,7 +148,7 @@ func TestRestore(t *testing.T) {
 			must(t, err)
 			must(t, snapshot.Commit(ctx, chain, &snapshot.Manifest{
 				Format: snapshot.Format, Job: c.asg.Job, Model: "test", Number: 1, Generation: 1, Cut: w.cut(half), Round: half, Examples: s.examples,
-				Spec: *w.spec, Schema: w.schema, Layout: w.model.Layout, Parts: s.parts, Digest: snapshot.SumParts(s.parts),
+				Spec: *w.spec, Schema: w.schema, Layout: w.model.Layout, Parts: s.parts, Digest: snapshot.DigestOfParts(s.parts),
 			}))
 			a := w.assignment(min(3, w.spec.Shards))
 			a.Seq, a.Generation, a.Snapshot, a.Cut, a.Round, a.Examples = 2, 2, 1, w.cut(half), half, s.examples

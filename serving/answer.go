@@ -23,7 +23,7 @@ const (
 
 // answer runs the request on v, which the caller has pinned. added is as for version.topicColumn.
 func (v *version) answer(ctx context.Context, model string, client any, c *Call, q *computeQueue, grown *Growth, added func(string) (string, bool)) (*Answer, error) {
-	if err := v.checkMade(c.Made); err != nil {
+	if err := v.checkDerivedOutputNames(c.Made); err != nil {
 		return nil, err
 	}
 	place, rows, err := v.matchInputs(c, added)
@@ -31,18 +31,18 @@ func (v *version) answer(ctx context.Context, model string, client any, c *Call,
 		err = v.reserveListMemory(c.Inputs, place, grown)
 	}
 	if err == nil {
-		err = countRepeats(c.Inputs, place, rows, grown)
+		err = chargeBroadcastMemory(c.Inputs, place, rows, grown)
 	}
 	work := rows
 	if err == nil && (c.explains || c.words) {
-		work, err = v.predictionCount(c, rows)
+		work, err = v.maxContributionPredictions(c, rows)
 	}
 	if err != nil {
 		return nil, err
 	}
 	a := &Answer{Model: model, Version: v.number, Cut: v.learned, Rows: rows, Outputs: v.model.Outputs(), Classes: v.classes, Offset: v.model.Spec().Label.Offset}
 	start := q.now()
-	t, err := q.enter(ctx, client, model, work)
+	t, err := q.waitForSlot(ctx, client, model, work)
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func (v *version) answer(ctx context.Context, model string, client any, c *Call,
 	}
 	a.Made = c.made
 	if v.windows != nil {
-		a.MemoryThrough, a.Stale = v.windows.newestAppend(), v.windows.stale()
+		a.MemoryThrough, a.Stale = v.windows.newestAppendTime(), v.windows.stale()
 	}
 	a.Stale = a.Stale || c.stale > 0 && v.model.WindowPlan().HasForecasts()
 	a.queued, a.computed = began.Sub(start), q.now().Sub(began)
@@ -76,7 +76,7 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 	whole, now := false, time.Now()
 	defer func() { t.leave(whole) }()
 	c.Inputs = v.addEventTime(c.Inputs, place, rows, now)
-	h := v.workspaces.Get().(*workspace)
+	h := v.workspaces.Get().(*requestBuffers)
 	defer v.workspaces.Put(h)
 	batch := h.batchFor(v, rows).fill(c.Inputs, place)
 	if batch == nil {
@@ -88,13 +88,13 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 	if c.tally.model != nil {
 		h.values = c.tally.addToCounters(v, c, batch, place, h.values)
 	}
-	if v.windows != nil && (v.constant == nil || len(c.Made) > 0 || v.model.WindowPlan().HasForecasts()) && !v.bringsMade(place) {
+	if v.windows != nil && (v.constant == nil || len(c.Made) > 0 || v.model.WindowPlan().HasForecasts()) && !v.suppliesAllAggregates(place) {
 		if batch, c.stale, err = v.windows.addAggregates(batch, now, v.model.Version().Watermark); err != nil {
 			return nil, err
 		}
 		defer batch.Release()
 	}
-	if err := v.checkHorizon(c, batch, now); err != nil {
+	if err := v.checkLabelHorizon(c, batch, now); err != nil {
 		return nil, err
 	}
 	if c.sampled {
@@ -105,10 +105,10 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 	if v.constant != nil {
 		values = slices.Repeat(v.constant, rows)
 	} else {
-		values, err = h.scorer.PredictParts(make([]float32, 0, rows*v.model.Outputs()), batch, func(done int) error { return t.yieldBetweenParts(ctx, done) })
+		values, err = h.scorer.PredictInChunks(make([]float32, 0, rows*v.model.Outputs()), batch, func(done int) error { return t.yieldBetweenParts(ctx, done) })
 	}
 	if err == nil && len(c.Made) > 0 {
-		c.made, err = v.madeColumns(batch, c.Made, h.scorer, values)
+		c.made, err = v.computeDerivedOutputs(batch, c.Made, h.scorer, values)
 	}
 	if err == nil && c.explains {
 		var m *Made
@@ -118,7 +118,7 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 	}
 	if err == nil && c.words {
 		var m *Made
-		if m, err = v.explainWords(ctx, batch, h.scorer, t); err == nil {
+		if m, err = v.computeWordContributions(ctx, batch, h.scorer, t); err == nil {
 			c.made = append(c.made, *m)
 		}
 	}
@@ -145,7 +145,7 @@ func (v *version) matchInputs(call *Call, added func(string) (string, bool)) (pl
 		if c < 0 {
 			column, ok := v.topicColumn(inputs[i].Name, added)
 			if !ok {
-				return nil, 0, v.unknownInput(inputs[i].Name)
+				return nil, 0, v.errUnknownInput(inputs[i].Name)
 			}
 			// Clients may send a column of the topic for another version.
 			call.tally.unread = append(call.tally.unread, unreadInput{column, i})
@@ -156,9 +156,9 @@ func (v *version) matchInputs(call *Call, added func(string) (string, bool)) (pl
 		}
 		place[c], next = i+1, c+1
 	}
-	made := v.bringsMade(place)
+	made := v.suppliesAllAggregates(place)
 	if !made && v.windows == nil && v.constant == nil {
-		return nil, 0, v.missingAggregates(place)
+		return nil, 0, v.errMissingAggregates(place)
 	}
 	var missing []string
 	for c, p := range place {
@@ -167,7 +167,7 @@ func (v *version) matchInputs(call *Call, added func(string) (string, bool)) (pl
 		}
 	}
 	if len(missing) > 0 {
-		return nil, 0, tidemill.Invalid("inputs are missing: %s", "send one tensor per column that the model needs", jsonread.Clip(strings.Join(missing, ", ")))
+		return nil, 0, tidemill.Invalid("inputs are missing: %s", "send one tensor per column that the model needs", jsonread.TruncateForMessage(strings.Join(missing, ", ")))
 	}
 	if len(inputs) == 0 {
 		return nil, 0, tidemill.Invalid("the request has no input", "")
@@ -204,7 +204,7 @@ func (v *version) reserveListMemory(inputs []Input, place []int, grown *Growth) 
 			continue
 		}
 		t := &inputs[p-1]
-		if err := grown.Add(max(0, 8*int64(t.elements())-int64(len(t.Raw)+len(t.JSON)))); err != nil {
+		if err := grown.Add(max(0, 8*int64(t.elementCount())-int64(len(t.Raw)+len(t.JSON)))); err != nil {
 			return fmt.Errorf("input %s: %w", Quote(t.Name), err)
 		}
 	}
@@ -242,7 +242,7 @@ func (v *version) decode(inputs []Input, place []int, rows int64, now time.Time)
 		if p == 0 {
 			continue
 		}
-		arr, err := v.columns[c].array(&inputs[p-1])
+		arr, err := v.columns[c].decodeToArrow(&inputs[p-1])
 		if err == nil && int64(arr.Len()) < rows {
 			arr, err = broadcastRow(arr, int(rows))
 		}
@@ -257,9 +257,9 @@ func (v *version) decode(inputs []Input, place []int, rows int64, now time.Time)
 	return array.NewRecordBatch(schema, columns, rows), nil
 }
 
-// bringsMade reports whether a request supplies all windowed aggregates itself, so that the server need not compute
+// suppliesAllAggregates reports whether a request supplies all windowed aggregates itself, so that the server need not compute
 // any.
-func (v *version) bringsMade(place []int) bool {
+func (v *version) suppliesAllAggregates(place []int) bool {
 	for c, p := range place {
 		if p == 0 && v.columns[c].role == roleMade {
 			return false
@@ -268,7 +268,7 @@ func (v *version) bringsMade(place []int) bool {
 	return true
 }
 
-func (v *version) unknownInput(name string) error {
+func (v *version) errUnknownInput(name string) error {
 	names := make([]string, len(v.columns))
 	for i, c := range v.columns {
 		names[i] = c.name
@@ -278,5 +278,5 @@ func (v *version) unknownInput(name string) error {
 			return tidemill.Invalid("the model has no input %s", "did you mean "+Quote(near)+"?", Quote(name))
 		}
 	}
-	return tidemill.Invalid("the model has no input %s", "it needs "+jsonread.Clip(strings.Join(names, ", ")), Quote(name))
+	return tidemill.Invalid("the model has no input %s", "it needs "+jsonread.TruncateForMessage(strings.Join(names, ", ")), Quote(name))
 }

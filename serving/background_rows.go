@@ -27,8 +27,8 @@ const (
 	backgroundProbes = "probes" // the sample rows stored with the version (its probe rows), used if the topic cannot be read
 )
 
-// background is a sample of rows with the columns that predictions need. Its rows are in Go's heap, and are never released.
-type background struct {
+// backgroundRows is a sample of rows with the columns that predictions need. Its rows are in Go's heap, and are never released.
+type backgroundRows struct {
 	key     string // identifies the spec and the rounded cut for which the sample was drawn
 	rows    arrow.RecordBatch
 	source  string
@@ -38,24 +38,24 @@ type background struct {
 // backgroundCache caches a model's newest samples.
 type backgroundCache struct {
 	mu  sync.Mutex // held while a sample is drawn, so that concurrent requests read the topic once
-	all []*background
+	all []*backgroundRows
 }
 
-// backgroundOf returns the background for a version. The first request for it reads the topic.
-func (s *Server) backgroundOf(ctx context.Context, m *servedModel, v *version) (*background, error) {
+// backgroundRowsFor returns the background for a version. The first request for it reads the topic.
+func (s *Server) backgroundRowsFor(ctx context.Context, m *servedModel, v *version) (*backgroundRows, error) {
 	made, spec := v.model.Version(), v.model.Spec()
-	cut := evaluator.RecentCut(made.Cut.OfTopic(spec.Stream.Topic, spec.Stream.Topic, made.Origins))
+	cut := evaluator.RoundCutForSampling(made.Cut.OfTopic(spec.Stream.Topic, spec.Stream.Topic, made.Origins))
 	key := fmt.Sprint(made.Lineage, made.SpecHash, v.schema.Fingerprint(), cut)
 	cache := &m.backgrounds
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
-	cache.all = slices.DeleteFunc(cache.all, func(b *background) bool { return !b.expires.IsZero() && s.cfg.Now().After(b.expires) })
-	if at := slices.IndexFunc(cache.all, func(b *background) bool { return b.key == key }); at >= 0 {
+	cache.all = slices.DeleteFunc(cache.all, func(b *backgroundRows) bool { return !b.expires.IsZero() && s.cfg.Now().After(b.expires) })
+	if at := slices.IndexFunc(cache.all, func(b *backgroundRows) bool { return b.key == key }); at >= 0 {
 		return cache.all[at], nil
 	}
-	b := &background{key: key, source: backgroundRecent}
+	b := &backgroundRows{key: key, source: backgroundRecent}
 	var err error
-	if b.rows, err = s.recentRows(ctx, v, cut); err != nil {
+	if b.rows, err = s.sampleRowsBeforeCut(ctx, v, cut); err != nil {
 		s.log.Warn("recent rows cannot be read; contributions use the version's probe rows", "model", m.name, "error", err)
 	}
 	if b.rows == nil {
@@ -76,8 +76,8 @@ func (s *Server) backgroundOf(ctx context.Context, m *servedModel, v *version) (
 	return b, nil
 }
 
-// recentRows returns a sample of the rows before a cut, or nil if there is none.
-func (s *Server) recentRows(ctx context.Context, v *version, cut tidemill.Cut) (arrow.RecordBatch, error) {
+// sampleRowsBeforeCut returns a sample of the rows before a cut, or nil if there is none.
+func (s *Server) sampleRowsBeforeCut(ctx context.Context, v *version, cut tidemill.Cut) (arrow.RecordBatch, error) {
 	if s.cfg.Source == nil {
 		return nil, nil
 	}

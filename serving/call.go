@@ -29,9 +29,9 @@ type Call struct {
 	// Others names columns that the client has, and would send if the version read them.
 	Others []string
 
-	explains   bool        // the request asks for column contributions
-	words      bool        // the request asks for word contributions
-	background *background // background rows for contributions; nil if the constant baseline answers
+	explains   bool            // the request asks for column contributions
+	words      bool            // the request asks for word contributions
+	background *backgroundRows // background rows for contributions; nil if the constant baseline answers
 	made       []Made
 	tally      requestPresence // its field model is nil if the request is not counted
 	stale      int             // number of rows beyond the label delay, if the replica has computed their aggregates
@@ -119,7 +119,7 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 		s.queue.recordReadTime(start.Sub(a.at))
 		defer func() {
 			if errors.Is(err, errLate) || errors.Is(err, errOverloaded) {
-				s.recordRefusal(a.at)
+				s.recordRefusalLatency(a.at)
 			}
 		}()
 	}
@@ -142,18 +142,18 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	defer v.release()
 	c.sampled = s.cfg.OnSampled != nil && rand.Float64() < s.cfg.Sample
 	created, watermark := v.freshness()
-	stale := s.cfg.MaxStaleness > 0 && s.cfg.Now().Sub(dataTime(created, watermark)) > s.cfg.MaxStaleness+expectedLag(v.model.Spec())
+	stale := s.cfg.MaxStaleness > 0 && s.cfg.Now().Sub(watermarkOrCreationTime(created, watermark)) > s.cfg.MaxStaleness+expectedWatermarkLag(v.model.Spec())
 	if stale && s.cfg.RefuseStale {
-		return nil, fmt.Errorf("version %d of model %s is stale: it was trained on events up to %s: %w", v.number, m.name, dataTime(created, watermark).UTC().Format(time.RFC3339), tidemill.ErrUnavailable)
+		return nil, fmt.Errorf("version %d of model %s is stale: it was trained on events up to %s: %w", v.number, m.name, watermarkOrCreationTime(created, watermark).UTC().Format(time.RFC3339), tidemill.ErrUnavailable)
 	}
 	if c.AllOutputs {
-		for _, f := range v.usualOutputs() {
+		for _, f := range v.defaultOutputs() {
 			c.Made = append(c.Made, f.Name)
 		}
 	}
-	c.explains, c.words = v.takeOutput(c, ContributionsName), v.takeOutput(c, wordsName)
+	c.explains, c.words = v.takeRequestedOutput(c, ContributionsName), v.takeRequestedOutput(c, wordsName)
 	if c.explains && v.constant == nil && v.model.Spec().HasLabel() {
-		if c.background, err = s.backgroundOf(ctx, m, v); err != nil {
+		if c.background, err = s.backgroundRowsFor(ctx, m, v); err != nil {
 			return nil, err
 		}
 	}
@@ -163,8 +163,8 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	}
 	grown := s.Growth()
 	defer grown.Release()
-	added := func(name string) (string, bool) { return s.addedColumn(ctx, m, v, name) }
-	a, err = v.answerWithNewLabels(ctx, c, func() (*Answer, error) { return v.answer(ctx, m.name, from, c, s.queue, &grown, added) })
+	added := func(name string) (string, bool) { return s.currentTopicColumn(ctx, m, v, name) }
+	a, err = v.answerRetryingStaleRows(ctx, c, func() (*Answer, error) { return v.answer(ctx, m.name, from, c, s.queue, &grown, added) })
 	if err == nil {
 		a.Created, a.Watermark, a.Stale = created, watermark, stale || a.Stale
 		if c.sampled {
@@ -184,9 +184,9 @@ func (v *version) freshness() (created, watermark time.Time) {
 	return made.Created, watermark
 }
 
-// expectedLag returns how far a job's watermark trails the present even if the job is caught up, that is, has trained
+// expectedWatermarkLag returns how far a job's watermark trails the present even if the job is caught up, that is, has trained
 // on every row whose label can have arrived.
-func expectedLag(s *tidemill.Spec) time.Duration {
+func expectedWatermarkLag(s *tidemill.Spec) time.Duration {
 	switch {
 	case !edition.ExpectedLag.In(s.Rules):
 		return 0
@@ -196,9 +196,9 @@ func expectedLag(s *tidemill.Spec) time.Duration {
 	return s.Time.MaxOutOfOrder
 }
 
-// dataTime returns the time up to which a version reflects events: its watermark if that is known, and otherwise its
+// watermarkOrCreationTime returns the time up to which a version reflects events: its watermark if that is known, and otherwise its
 // creation time.
-func dataTime(created, watermark time.Time) time.Time {
+func watermarkOrCreationTime(created, watermark time.Time) time.Time {
 	if watermark.IsZero() {
 		return created
 	}
@@ -227,12 +227,12 @@ func (s *Server) Admit(ctx context.Context, protocol, client string) (context.Co
 		return context.WithValue(ctx, admissionInfo{}, &admissionInfo{start, from}), nil
 	}
 	s.Refused("", protocol, start, err)
-	s.recordRefusal(start)
+	s.recordRefusalLatency(start)
 	return ctx, s.withRetryAfter(err)
 }
 
-// recordRefusal records how long it took to refuse a request because of overload.
-func (s *Server) recordRefusal(start time.Time) {
+// recordRefusalLatency records how long it took to refuse a request because of overload.
+func (s *Server) recordRefusalLatency(start time.Time) {
 	took := s.cfg.Now().Sub(start)
 	s.metrics.refused.Observe(took.Seconds())
 	if s.cfg.OnRefused != nil {

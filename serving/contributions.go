@@ -26,9 +26,9 @@ const ContributionsName = "contributions"
 // predictions.
 const maxExplained = 64
 
-// takeOutput removes a built-in output from the outputs that a call requests, and reports whether it was requested. A
+// takeRequestedOutput removes a built-in output from the outputs that a call requests, and reports whether it was requested. A
 // column of the same name that the version computes takes precedence.
-func (v *version) takeOutput(c *Call, name string) bool {
+func (v *version) takeRequestedOutput(c *Call, name string) bool {
 	at := slices.Index(c.Made, name)
 	if at < 0 || slices.ContainsFunc(v.made, func(f Field) bool { return f.Name == name }) {
 		return false
@@ -37,8 +37,8 @@ func (v *version) takeOutput(c *Call, name string) bool {
 	return true
 }
 
-// predictionCount returns an upper bound on the number of predictions that a call with contributions needs.
-func (v *version) predictionCount(c *Call, rows int) (int, error) {
+// maxContributionPredictions returns an upper bound on the number of predictions that a call with contributions needs.
+func (v *version) maxContributionPredictions(c *Call, rows int) (int, error) {
 	if !v.model.Spec().HasLabel() { // its contributions cost nothing
 		return rows, nil
 	}
@@ -80,7 +80,7 @@ func (v *version) contributionRows(rows arrow.RecordBatch) (arrow.RecordBatch, e
 }
 
 // toRequestType converts values to the type that requests are decoded to. The caller releases the result.
-func (c *column) toRequestType(values arrow.Array) (arrow.Array, error) {
+func (c *inputColumn) toRequestType(values arrow.Array) (arrow.Array, error) {
 	if arrow.TypeEqual(values.DataType(), c.batch) {
 		values.Retain()
 		return values, nil
@@ -90,7 +90,7 @@ func (c *column) toRequestType(values arrow.Array) (arrow.Array, error) {
 		if err != nil {
 			return nil, err
 		}
-		return c.array(&Input{Name: c.name, Datatype: datatype, Shape: shape, Raw: raw, Nulls: tensor.FormatNullPositions(values)})
+		return c.decodeToArrow(&Input{Name: c.name, Datatype: datatype, Shape: shape, Raw: raw, Nulls: tensor.FormatNullPositions(values)})
 	}
 	lists, ok := values.(array.ListLike)
 	if !ok {
@@ -116,9 +116,9 @@ func (c *column) toRequestType(values arrow.Array) (arrow.Array, error) {
 }
 
 // computeContributions computes the column contributions for rows that have already been predicted.
-func (v *version) computeContributions(ctx context.Context, rows arrow.RecordBatch, against *background, s *predict.Scorer, t *queuedRequest) (*Made, error) {
+func (v *version) computeContributions(ctx context.Context, rows arrow.RecordBatch, against *backgroundRows, s *predict.Scorer, t *queuedRequest) (*Made, error) {
 	if !v.model.Spec().HasLabel() {
-		return exactContributions(rows, s)
+		return anomalyContributions(rows, s)
 	}
 	columns := v.model.Columns()
 	m := &Made{Name: ContributionsName, Datatype: "FP64", Classes: v.classes, Width: []int64{int64(len(columns) + 1)}}
@@ -149,7 +149,7 @@ func (v *version) computeContributions(ctx context.Context, rows arrow.RecordBat
 	defer all.Release()
 	for i := range all.NumRows() {
 		row := all.NewSlice(i, i+1)
-		values, err := attribution.Contributions(row, against.rows, s.AppendRawScores, func(scored int) error { return t.yieldBetweenParts(ctx, scored) })
+		values, err := attribution.ShapleyValues(row, against.rows, s.AppendRawScores, func(scored int) error { return t.yieldBetweenParts(ctx, scored) })
 		row.Release()
 		if err != nil {
 			return nil, err
@@ -162,9 +162,9 @@ func (v *version) computeContributions(ctx context.Context, rows arrow.RecordBat
 	return m, nil
 }
 
-// exactContributions returns the contributions of a model without a label. Its base value is 0.
-func exactContributions(rows arrow.RecordBatch, s *predict.Scorer) (*Made, error) {
-	columns, values, err := s.ExactContributions(rows)
+// anomalyContributions returns the contributions of a model without a label. Its base value is 0.
+func anomalyContributions(rows arrow.RecordBatch, s *predict.Scorer) (*Made, error) {
+	columns, values, err := s.AnomalyContributions(rows)
 	if err != nil {
 		return nil, err
 	}

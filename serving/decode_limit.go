@@ -19,13 +19,13 @@ func (s *Server) Reading(ctx context.Context, client, model string, bytes int) (
 	if bytes <= rpc.SmallBody {
 		return func(bool) {}, nil
 	}
-	t, err := s.readings.enter(ctx, clientOf(ctx, client), model, bytes>>10)
+	t, err := s.readings.waitForSlot(ctx, clientOf(ctx, client), model, bytes>>10)
 	if err != nil {
 		start := s.cfg.Now()
 		if a, ok := ctx.Value(admissionInfo{}).(*admissionInfo); ok {
 			start = a.at
 		}
-		s.recordRefusal(start)
+		s.recordRefusalLatency(start)
 		return nil, s.withRetryAfter(err)
 	}
 	return t.leave, nil

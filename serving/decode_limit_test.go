@@ -18,19 +18,19 @@ func TestWaitingWithoutDeadline(t *testing.T) {
 	s := &Server{cfg: Config{QueueTimeout: time.Second}}
 	r := httptest.NewRequest(http.MethodPost, "/", nil)
 	synctest.Test(t, func(t *testing.T) {
-		q := newQueue(1, time.Now)
+		q := newComputeQueue(1, time.Now)
 		ctx, cancel := s.requestContext(r)
 		defer cancel()
 		if _, ok := ctx.Deadline(); ok {
 			t.Error("a request without a deadline has got one for its answer")
 		}
-		first, err := q.enter(ctx, "a", "m", 8)
+		first, err := q.waitForSlot(ctx, "a", "m", 8)
 		if err != nil {
 			t.Fatal(err)
 		}
 		late := make(chan error, 1)
 		go func() { // no cost is known yet, so the request waits and is refused when its time is up
-			turn, err := q.enter(ctx, "b", "m", 8)
+			turn, err := q.waitForSlot(ctx, "b", "m", 8)
 			if err == nil {
 				turn.leave(true)
 			}
@@ -46,11 +46,11 @@ func TestWaitingWithoutDeadline(t *testing.T) {
 			t.Error(err)
 		}
 		// The queue now has a cost estimate.
-		first, err = q.enter(ctx, "a", "m", 8)
+		first, err = q.waitForSlot(ctx, "a", "m", 8)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := q.enter(ctx, "b", "m", 8); !errors.Is(err, tidemill.ErrUnavailable) {
+		if _, err := q.waitForSlot(ctx, "b", "m", 8); !errors.Is(err, tidemill.ErrUnavailable) {
 			t.Error("a request that would wait for seconds is let in:", err)
 		}
 		first.leave(true)
@@ -73,7 +73,7 @@ func TestWaitingWithoutDeadline(t *testing.T) {
 
 // At most one large body per processor is decoded at a time. Small bodies do not wait.
 func TestReading(t *testing.T) {
-	s := &Server{cfg: Config{Now: time.Now}, readings: newQueue(1, time.Now), retries: newRetryPacer(1)}
+	s := &Server{cfg: Config{Now: time.Now}, readings: newComputeQueue(1, time.Now), retries: newRetryPacer(1)}
 	var err error
 	if s.metrics, err = newMetrics(nil); err != nil {
 		t.Fatal(err)

@@ -20,14 +20,14 @@ type formerChampionLoad struct {
 // maxFormerRecords is the number of champion records that one search for a former champion reads at most.
 const maxFormerRecords = 1000
 
-// loadFormer loads one former champion, if one is missing, and reports whether there may be more.
-func (s *Server) loadFormer(ctx context.Context, m *servedModel, chain *snapshot.Chain, f *formerChampionLoad) (more bool, err error) {
+// loadMissingFormerChampion loads one former champion, if one is missing, and reports whether there may be more.
+func (s *Server) loadMissingFormerChampion(ctx context.Context, m *servedModel, chain *snapshot.Chain, f *formerChampionLoad) (more bool, err error) {
 	now := m.champion.Load()
 	if now == nil {
 		return false, nil
 	}
-	if n := m.lacksAnchor(); n != 0 && f.missed != n {
-		v, err := s.loadInTurn(ctx, m, n)
+	if n := m.anchorToLoad(); n != 0 && f.missed != n {
+		v, err := s.loadWhenSlotFree(ctx, m, n)
 		if err != nil {
 			f.missed = n // do not retry; the version is loaded if it becomes the champion
 			s.log.Info("cannot preload the rollback version", "model", m.name, "version", n, "error", err)
@@ -39,7 +39,7 @@ func (s *Server) loadFormer(ctx context.Context, m *servedModel, chain *snapshot
 		return true, nil
 	}
 	if !f.began {
-		_, rec, err := registry.LastChampion(ctx, chain)
+		_, rec, err := registry.LastChampionRecord(ctx, chain)
 		if rec == nil {
 			return false, err
 		}
@@ -58,12 +58,12 @@ func (s *Server) loadFormer(ctx context.Context, m *servedModel, chain *snapshot
 			return false, err
 		}
 		f.next--
-		if rec.Version == 0 || m.isChampion(rec.Version) {
+		if rec.Version == 0 || m.isCurrentOrFormerChampion(rec.Version) {
 			continue
 		}
 		v := m.pinLoaded(rec.Version) // the version may already be loaded because a label refers to it
 		if v == nil {
-			v, err = s.loadInTurn(ctx, m, rec.Version)
+			v, err = s.loadWhenSlotFree(ctx, m, rec.Version)
 		}
 		if err != nil {
 			s.log.Info("cannot load a former champion; requests for that version will fail", "model", m.name, "version", rec.Version, "error", err)
@@ -86,8 +86,8 @@ func (m *servedModel) setAnchor(version int64) {
 	m.anchor = version
 }
 
-// lacksAnchor returns the anchor's number if it needs to be loaded, and otherwise 0.
-func (m *servedModel) lacksAnchor() int64 {
+// anchorToLoad returns the anchor's number if it needs to be loaded, and otherwise 0.
+func (m *servedModel) anchorToLoad() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if now := m.champion.Load(); now == nil || !now.model.Spec().Gate.Lined() {
@@ -101,8 +101,8 @@ func (m *servedModel) lacksAnchor() int64 {
 	return m.anchor
 }
 
-// isChampion reports whether version n is the champion or a loaded former champion.
-func (m *servedModel) isChampion(n int64) bool {
+// isCurrentOrFormerChampion reports whether version n is the champion or a loaded former champion.
+func (m *servedModel) isCurrentOrFormerChampion(n int64) bool {
 	if v := m.champion.Load(); v != nil && v.number == n {
 		return true
 	}

@@ -20,13 +20,13 @@ func (c meteredRegistrar) RegisterService(d *grpc.ServiceDesc, impl any) {
 	c.Server.RegisterService(rpc.MeteredService(d), impl)
 }
 
-// scopedHealth answers about the service "model/NAME" only to callers that may probe that model.
-type scopedHealth struct {
+// authorizedHealthServer answers about the service "model/NAME" only to callers that may probe that model.
+type authorizedHealthServer struct {
 	healthpb.HealthServer
 	s *Server
 }
 
-func (h scopedHealth) authorize(ctx context.Context, service string) error {
+func (h authorizedHealthServer) authorize(ctx context.Context, service string) error {
 	if model, ok := strings.CutPrefix(service, "model/"); ok {
 		return h.s.authorize(ctx, Probe, model)
 	}
@@ -34,7 +34,7 @@ func (h scopedHealth) authorize(ctx context.Context, service string) error {
 }
 
 // Check implements healthpb.HealthServer.
-func (h scopedHealth) Check(ctx context.Context, m *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
+func (h authorizedHealthServer) Check(ctx context.Context, m *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
 	if err := h.authorize(ctx, m.GetService()); err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (h scopedHealth) Check(ctx context.Context, m *healthpb.HealthCheckRequest)
 }
 
 // Watch implements healthpb.HealthServer.
-func (h scopedHealth) Watch(m *healthpb.HealthCheckRequest, stream healthpb.Health_WatchServer) error {
+func (h authorizedHealthServer) Watch(m *healthpb.HealthCheckRequest, stream healthpb.Health_WatchServer) error {
 	if err := h.authorize(stream.Context(), m.GetService()); err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (h scopedHealth) Watch(m *healthpb.HealthCheckRequest, stream healthpb.Heal
 }
 
 // List implements healthpb.HealthServer.
-func (h scopedHealth) List(ctx context.Context, m *healthpb.HealthListRequest) (*healthpb.HealthListResponse, error) {
+func (h authorizedHealthServer) List(ctx context.Context, m *healthpb.HealthListRequest) (*healthpb.HealthListResponse, error) {
 	list, err := h.HealthServer.List(ctx, m)
 	maps.DeleteFunc(list.GetStatuses(), func(service string, _ *healthpb.HealthCheckResponse) bool { return h.authorize(ctx, service) != nil })
 	return list, err
@@ -61,7 +61,7 @@ func (h scopedHealth) List(ctx context.Context, m *healthpb.HealthListRequest) (
 func (s *Server) Common() Protocol {
 	p := Protocol{Methods: Methods(&healthpb.Health_ServiceDesc, Probe)}
 	p.Register = func(g *grpc.Server) {
-		healthpb.RegisterHealthServer(meteredRegistrar{g}, scopedHealth{s.health, s})
+		healthpb.RegisterHealthServer(meteredRegistrar{g}, authorizedHealthServer{s.health, s})
 		if !s.cfg.NoReflection {
 			reflection.Register(meteredRegistrar{g})
 		}

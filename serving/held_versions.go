@@ -32,8 +32,8 @@ type heldVersion struct {
 	timer *time.Timer
 }
 
-// loadRequest asks the goroutine that follows a model to load a version and to hold it.
-type loadRequest struct {
+// holdVersionRequest asks the goroutine that follows a model to load a version and to hold it.
+type holdVersionRequest struct {
 	number int64
 	done   chan error // receives the result of the load; capacity 1
 }
@@ -72,22 +72,22 @@ func (s *Server) acquire(ctx context.Context, m *servedModel, name string) (*ver
 			v, err = m.acquireFor(ctx, name)
 		}
 		if err == nil {
-			m.addHeld(v, s.cfg.Now())
+			m.addVersionHold(v, s.cfg.Now())
 		}
 		return v, err
 	}
 	for {
-		if v := m.renewHeld(number, s.cfg.Now()); v != nil {
+		if v := m.renewVersionHold(number, s.cfg.Now()); v != nil {
 			return v, nil
 		}
 		if number == 0 {
 			return nil, fmt.Errorf("no constant baseline of model %s is held: %w", m.name, tidemill.ErrNotFound)
 		}
 		if v := m.pinLoaded(number); v != nil {
-			m.addHeld(v, s.cfg.Now())
+			m.addVersionHold(v, s.cfg.Now())
 			return v, nil
 		}
-		req := loadRequest{number, make(chan error, 1)}
+		req := holdVersionRequest{number, make(chan error, 1)}
 		select {
 		case m.loads <- req:
 		case <-m.stopped:
@@ -106,17 +106,17 @@ func (s *Server) acquire(ctx context.Context, m *servedModel, name string) (*ver
 	}
 }
 
-// loadHeld loads a version that a client has asked to hold, and keeps it loaded.
-func (s *Server) loadHeld(ctx context.Context, m *servedModel, number int64) error {
-	if v := m.renewHeld(number, s.cfg.Now()); v != nil { // an earlier request has loaded it
+// loadAndHoldVersion loads a version that a client has asked to hold, and keeps it loaded.
+func (s *Server) loadAndHoldVersion(ctx context.Context, m *servedModel, number int64) error {
+	if v := m.renewVersionHold(number, s.cfg.Now()); v != nil { // an earlier request has loaded it
 		v.release()
 		return nil
 	}
 	full := fmt.Errorf("other clients hold %d versions of model %s on this replica: %w", maxHeld, m.name, tidemill.ErrNotReady)
-	if !m.makeRoom(s.cfg.Now()) {
+	if !m.makeRoomForVersionHold(s.cfg.Now()) {
 		return full
 	}
-	v, err := s.loadInTurn(ctx, m, number)
+	v, err := s.loadWhenSlotFree(ctx, m, number)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return fmt.Errorf("model %s has no version %d, or its files are no longer retained (tidemill versions %[1]s lists the versions): %[3]w", m.name, number, tidemill.ErrNotFound)
 	}
@@ -124,14 +124,14 @@ func (s *Server) loadHeld(ctx context.Context, m *servedModel, number int64) err
 		return err
 	}
 	defer v.release()
-	if !m.addHeld(v, s.cfg.Now()) {
+	if !m.addVersionHold(v, s.cfg.Now()) {
 		return full
 	}
 	return nil
 }
 
-// renewHeld pins a held version and extends its hold. It returns nil if the version is not held.
-func (m *servedModel) renewHeld(number int64, now time.Time) *version {
+// renewVersionHold pins a held version and extends its hold. It returns nil if the version is not held.
+func (m *servedModel) renewVersionHold(number int64, now time.Time) *version {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	h := m.held[number]
@@ -143,20 +143,20 @@ func (m *servedModel) renewHeld(number int64, now time.Time) *version {
 	return h.v
 }
 
-// addHeld holds v, which the caller has pinned. It returns false if the limit of held versions is reached.
-func (m *servedModel) addHeld(v *version, now time.Time) bool {
+// addVersionHold holds v, which the caller has pinned. It returns false if the limit of held versions is reached.
+func (m *servedModel) addVersionHold(v *version, now time.Time) bool {
 	m.mu.Lock()
 	_, replaces := m.held[v.number]
 	m.mu.Unlock()
 	if !replaces {
-		m.makeRoom(now)
+		m.makeRoomForVersionHold(now)
 	}
 	m.mu.Lock()
 	old := m.held[v.number]
 	added := (old != nil || len(m.held) < maxHeld) && v.pin()
 	if added {
 		h := &heldVersion{v: v, used: now}
-		h.timer = time.AfterFunc(holdLasts, func() { m.dropHeld(h) })
+		h.timer = time.AfterFunc(holdLasts, func() { m.endVersionHold(h) })
 		m.held[v.number] = h
 	}
 	m.mu.Unlock()
@@ -166,8 +166,8 @@ func (m *servedModel) addHeld(v *version, now time.Time) bool {
 	return added
 }
 
-// makeRoom reports whether another version can be held. If necessary, it releases the one that has been idle the longest.
-func (m *servedModel) makeRoom(now time.Time) bool {
+// makeRoomForVersionHold reports whether another version can be held. If necessary, it releases the one that has been idle the longest.
+func (m *servedModel) makeRoomForVersionHold(now time.Time) bool {
 	m.mu.Lock()
 	var oldest *heldVersion
 	for _, h := range m.held {
@@ -178,14 +178,14 @@ func (m *servedModel) makeRoom(now time.Time) bool {
 	room := len(m.held) < maxHeld
 	m.mu.Unlock()
 	if !room && oldest != nil {
-		m.dropHeld(oldest)
+		m.endVersionHold(oldest)
 		return true
 	}
 	return room
 }
 
-// dropHeld ends a hold, unless it has ended already.
-func (m *servedModel) dropHeld(h *heldVersion) {
+// endVersionHold ends a hold, unless it has ended already.
+func (m *servedModel) endVersionHold(h *heldVersion) {
 	m.mu.Lock()
 	current := m.held[h.v.number] == h
 	if current {

@@ -12,11 +12,11 @@ import (
 // errOtherKind means that a JSON value does not match its datatype, such as a number in quotes.
 var errOtherKind = errors.New("a value does not match its datatype")
 
-// decodeText reads the elements of a JSON data array, which is either flat or nested according to the shape. Elements
+// decodeJSONElements reads the elements of a JSON data array, which is either flat or nested according to the shape. Elements
 // may be null. If the argument words is true, the datatype d must be BYTES, and numbers and booleans are read as their
 // text.
-func decodeText(t *Input, d datatype, words bool) (*Values, error) {
-	text, shape, n := t.JSON, t.Shape, t.elements()
+func decodeJSONElements(t *Input, d datatype, words bool) (*Values, error) {
+	text, shape, n := t.JSON, t.Shape, t.elementCount()
 	if t.ragged != nil {
 		shape = []int64{int64(n)}
 		if t.ragged.flat != nil {
@@ -42,7 +42,7 @@ func decodeText(t *Input, d datatype, words bool) (*Values, error) {
 		p.v.Ints = make([]int64, 0, n)
 	}
 	if p.Next() != '[' {
-		return nil, p.Fail("data is an array")
+		return nil, p.ErrorAtOffset("data is an array")
 	}
 	if err := p.list(0); err != nil {
 		return nil, err
@@ -148,7 +148,7 @@ func (p *jsonTensorParser) element() error {
 		}
 		x, err := strconv.ParseUint(string(text), 10, 64)
 		if err != nil {
-			return p.elementError(jsonread.Clip(string(text)) + " is not a valid UINT64")
+			return p.elementError(jsonread.TruncateForMessage(string(text)) + " is not a valid UINT64")
 		}
 		p.v.Uints = append(p.v.Uints, x)
 	case kindFloat:
@@ -159,7 +159,7 @@ func (p *jsonTensorParser) element() error {
 		bits := 8 * p.d.size
 		x, err := strconv.ParseFloat(string(text), bits)
 		if err != nil {
-			return p.elementError(jsonread.Clip(string(text)) + " is too large for " + p.d.name)
+			return p.elementError(jsonread.TruncateForMessage(string(text)) + " is too large for " + p.d.name)
 		}
 		p.v.Floats = append(p.v.Floats, x)
 	case kindBytes:
@@ -169,9 +169,9 @@ func (p *jsonTensorParser) element() error {
 		if err != nil {
 			return err
 		}
-		x, err := wholeNumber(text, whole)
+		x, err := parseJSONInteger(text, whole)
 		if err != nil {
-			return p.elementError(jsonread.Clip(string(text)) + " is not a valid " + p.d.name)
+			return p.elementError(jsonread.TruncateForMessage(string(text)) + " is not a valid " + p.d.name)
 		}
 		if x < p.d.min || x > p.d.max {
 			return p.elementError(strconv.FormatInt(x, 10) + " is not a valid " + p.d.name)
@@ -186,17 +186,17 @@ func (p *jsonTensorParser) parseSimpleElements() (int, error) {
 	before := p.v.count(p.d.kind)
 	switch p.d.kind {
 	case kindInt:
-		p.v.Ints = p.AppendIntRun(p.v.Ints, p.d.min, p.d.max)
+		p.v.Ints = p.AppendConsecutiveInts(p.v.Ints, p.d.min, p.d.max)
 	case kindBytes:
-		if p.v.Data, p.v.Offsets = p.AppendTextRun(p.v.Data, p.v.Offsets); len(p.v.Data) > math.MaxInt32 {
+		if p.v.Data, p.v.Offsets = p.AppendConsecutiveTexts(p.v.Data, p.v.Offsets); len(p.v.Data) > math.MaxInt32 {
 			return 0, p.elementError("too much text")
 		}
 	}
 	return p.v.count(p.d.kind) - before, nil
 }
 
-// wholeNumber parses a JSON number as an integer. It also accepts forms such as 3.0 and 1e3.
-func wholeNumber(text []byte, whole bool) (int64, error) {
+// parseJSONInteger parses a JSON number as an integer. It also accepts forms such as 3.0 and 1e3.
+func parseJSONInteger(text []byte, whole bool) (int64, error) {
 	if whole {
 		return strconv.ParseInt(string(text), 10, 64)
 	}

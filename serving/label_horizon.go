@@ -16,14 +16,14 @@ import (
 
 // This file deals with rows that lie more than the label delay after the newest label.
 
-// horizonError is the refusal of such a row by a model with series.
-type horizonError struct{ error }
+// labelHorizonError is the refusal of such a row by a model with series.
+type labelHorizonError struct{ error }
 
-func (e horizonError) Unwrap() error { return e.error }
+func (e labelHorizonError) Unwrap() error { return e.error }
 
-// checkHorizon refuses stale rows of a model with series, unless the request asks for them. For another model, it counts
+// checkLabelHorizon refuses stale rows of a model with series, unless the request asks for them. For another model, it counts
 // them.
-func (v *version) checkHorizon(c *Call, batch arrow.RecordBatch, now time.Time) error {
+func (v *version) checkLabelHorizon(c *Call, batch arrow.RecordBatch, now time.Time) error {
 	plan := v.model.WindowPlan()
 	if !plan.HasForecasts() {
 		if c.stale > 0 && c.tally.model != nil {
@@ -36,7 +36,7 @@ func (v *version) checkHorizon(c *Call, batch arrow.RecordBatch, now time.Time) 
 		return nil
 	}
 	if err := plan.StaleRowError(batch, v.model.Version().Model, now.UnixMilli()); err != nil {
-		return horizonError{err}
+		return labelHorizonError{err}
 	}
 	return nil
 }
@@ -44,24 +44,24 @@ func (v *version) checkHorizon(c *Call, batch arrow.RecordBatch, now time.Time) 
 // labelsWait is how long a refused request waits for labels that are in the topic, and that the replica has not read yet.
 const labelsWait = time.Second
 
-// answerWithNewLabels is like answer. A client may append a label and ask for the next forecast at once, so it refuses a
+// answerRetryingStaleRows is like answer. A client may append a label and ask for the next forecast at once, so it refuses a
 // stale row only after the replica has read the topic to its end.
-func (v *version) answerWithNewLabels(ctx context.Context, c *Call, answer func() (*Answer, error)) (*Answer, error) {
+func (v *version) answerRetryingStaleRows(ctx context.Context, c *Call, answer func() (*Answer, error)) (*Answer, error) {
 	a, err := answer()
-	if err == nil || c.stale == 0 || !errors.As(err, new(horizonError)) {
+	if err == nil || c.stale == 0 || !errors.As(err, new(labelHorizonError)) {
 		return a, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, labelsWait)
 	defer cancel()
-	if !v.windows.awaitEnd(ctx) {
+	if !v.windows.waitForNewestLabels(ctx) {
 		return nil, fmt.Errorf("this replica has not read the newest labels of model %s: %w", v.model.Version().Model, tidemill.ErrUnavailable)
 	}
 	c.tally = requestPresence{} // the request has been counted
 	return answer()
 }
 
-// awaitEnd waits until the windows over the label include the rows that their topic has now, and reports whether they do.
-func (f *windowState) awaitEnd(ctx context.Context) bool {
+// waitForNewestLabels waits until the windows over the label include the rows that their topic has now, and reports whether they do.
+func (f *windowState) waitForNewestLabels(ctx context.Context) bool {
 	if f.labels != nil {
 		f = f.labels
 	}

@@ -36,11 +36,11 @@ type incomingDelta struct {
 	done         chan error // receives the result of applying the delta; capacity 1
 }
 
-// updateSubscription starts or stops the subscription to deltas, as the current champion record rec requires.
-func (s *Server) updateSubscription(ctx context.Context, m *servedModel, rec *tidemill.Champion) {
+// updateDeltaSubscription starts or stops the subscription to deltas, as the current champion record rec requires.
+func (s *Server) updateDeltaSubscription(ctx context.Context, m *servedModel, rec *tidemill.Champion) {
 	v := m.champion.Load()
-	wanted := s.cfg.Deltas != nil && rec != nil && registry.TakesUpdates(rec) && v != nil && v.constant == nil &&
-		delta.AllowedByGate(&v.model.Spec().Gate) && v.model.TakesDeltas()
+	wanted := s.cfg.Deltas != nil && rec != nil && registry.AllowsLiveUpdates(rec) && v != nil && v.constant == nil &&
+		delta.AllowedByGate(&v.model.Spec().Gate) && v.model.AcceptsDeltas()
 	if wanted == (m.unfollow != nil) {
 		return
 	}
@@ -177,7 +177,7 @@ func (s *Server) applyDelta(ctx context.Context, m *servedModel, d *delta.Delta)
 	if m.base != nil {
 		v.number = m.base.number
 	}
-	m.setUpdated(v)
+	m.serveLiveUpdatedVersion(v)
 	s.metrics.deltas.WithLabelValues(m.name).Observe(s.cfg.Now().Sub(start).Seconds())
 	s.reportFreshness(m, v)
 	return nil
@@ -208,8 +208,8 @@ func (m *servedModel) isAheadOf(v *version) bool {
 	return a.Lineage == b.Lineage && a.SpecHash == b.SpecHash && a.Cut.Rows() > b.Cut.Rows()
 }
 
-// setUpdated makes v, a version with live updates, the serving state. It takes over the caller's reference.
-func (m *servedModel) setUpdated(v *version) {
+// serveLiveUpdatedVersion makes v, a version with live updates, the serving state. It takes over the caller's reference.
+func (m *servedModel) serveLiveUpdatedVersion(v *version) {
 	m.mu.Lock()
 	old := m.champion.Swap(v)
 	if old.generation == 0 {
@@ -228,7 +228,7 @@ func (m *servedModel) replaceBaseVersion(v *version) (before int64) {
 	m.mu.Lock()
 	old := m.base
 	m.base = v
-	gone := m.retire(old, v)
+	gone := m.retireChampion(old, v)
 	m.mu.Unlock()
 	for _, g := range gone {
 		g.release()

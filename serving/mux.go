@@ -51,7 +51,7 @@ func (m *mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path := strings.Split(strings.Trim(r.URL.EscapedPath(), "/"), "/")
 	var other *route // a route that matches the path but not the method
 	for i := range m.routes {
-		if route := &m.routes[i]; route.fits(r, path) {
+		if route := &m.routes[i]; route.matchPath(r, path) {
 			if r.Method == route.Method || r.Method == http.MethodHead && route.Method == http.MethodGet {
 				m.answer(w, r, route)
 				return
@@ -102,8 +102,8 @@ func (m *mux) answer(w http.ResponseWriter, r *http.Request, route *route) {
 	route.Handle(w, r)
 }
 
-// fits reports whether the escaped path matches the route, and sets the path values of r.
-func (t *route) fits(r *http.Request, path []string) bool {
+// matchPath reports whether the escaped path matches the route, and sets the path values of r.
+func (t *route) matchPath(r *http.Request, path []string) bool {
 	if len(path) != len(t.path) {
 		return false
 	}

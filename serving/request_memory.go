@@ -13,7 +13,7 @@ type Growth struct {
 }
 
 // Growth returns a new account for one request. The caller releases it when the request ends.
-func (s *Server) Growth() Growth { return Growth{httpbody.NewAccount(s.bodies), s.cfg.MaxBody} }
+func (s *Server) Growth() Growth { return Growth{httpbody.NewMemoryAccount(s.bodies), s.cfg.MaxBody} }
 
 // Add accounts for n more bytes; call it before allocating them. The expansion of a request is limited to
 // Config.MaxBody bytes.

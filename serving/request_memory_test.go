@@ -13,12 +13,12 @@ import (
 // A one-byte number takes eight bytes once decoded. A list of millions of them is refused, unless they were sent with
 // eight bytes each.
 func TestListsOfShortNumbers(t *testing.T) {
-	c, err := newColumn("tags", arrow.ListOf(arrow.PrimitiveTypes.Int64))
+	c, err := newInputColumn("tags", arrow.ListOf(arrow.PrimitiveTypes.Int64))
 	if err != nil {
 		t.Fatal(err)
 	}
-	v := &version{rows: 1024, columns: []column{c}}
-	s := &Server{cfg: Config{MaxBody: 1 << 20}, bodies: rpc.NewBodies(1 << 22)}
+	v := &version{rows: 1024, columns: []inputColumn{c}}
+	s := &Server{cfg: Config{MaxBody: 1 << 20}, bodies: rpc.NewRequestMemory(1 << 22)}
 	for _, x := range []struct {
 		datatype string
 		bytes    int

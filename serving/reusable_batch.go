@@ -14,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/skew"
 )
 
-// workspace holds the reusable buffers for one request at a time to a version.
-type workspace struct {
+// requestBuffers holds the reusable buffers for one request at a time to a version.
+type requestBuffers struct {
 	scorer *predict.Scorer
 	forms  [4]*reusableBatch // reusable batches, each for a different number of rows
 	oldest int
@@ -23,13 +23,13 @@ type workspace struct {
 }
 
 // batchFor returns the reusable batch for requests with the given number of rows.
-func (h *workspace) batchFor(v *version, rows int) *reusableBatch {
+func (h *requestBuffers) batchFor(v *version, rows int) *reusableBatch {
 	for _, f := range h.forms {
 		if f != nil && f.rows == rows {
 			return f
 		}
 	}
-	f := newForm(v, rows)
+	f := newReusableBatch(v, rows)
 	h.forms[h.oldest] = f
 	h.oldest = (h.oldest + 1) % len(h.forms)
 	return f
@@ -49,13 +49,13 @@ type reusableBatch struct {
 
 // columnBuffers holds the buffers of one column of a reusable request batch (type form).
 type columnBuffers struct {
-	column  *column
+	column  *inputColumn
 	lo, hi  int64 // value range of an integer column
 	values  []byte
 	offsets []int32 // offsets into values, for a string or binary column
 }
 
-func newForm(v *version, rows int) *reusableBatch {
+func newReusableBatch(v *version, rows int) *reusableBatch {
 	f := &reusableBatch{rows: rows, cells: make([]columnBuffers, len(v.columns)), arrays: make([]arrow.Array, len(v.columns)), schema: v.schema, anew: v.computes}
 	for i := range v.columns {
 		c := &v.columns[i]
@@ -158,7 +158,7 @@ func (c *columnBuffers) copyNumbers(raw []byte, rows int) bool {
 		}
 		for i := range rows {
 			days := int64(binary.LittleEndian.Uint64(raw[8*i:]))
-			if days < c.lo || days > c.hi || c.column.otherUnit(days) {
+			if days < c.lo || days > c.hi || c.column.isImplausibleTime(days) {
 				return false
 			}
 			binary.LittleEndian.PutUint32(c.values[4*i:], uint32(days))
@@ -184,7 +184,7 @@ func (c *columnBuffers) copyNumbers(raw []byte, rows int) bool {
 		}
 	case arrow.UINT64:
 	case arrow.TIMESTAMP, arrow.DATE64:
-		return !slices.ContainsFunc(arrow.Int64Traits.CastFromBytes(c.values), c.column.otherUnit)
+		return !slices.ContainsFunc(arrow.Int64Traits.CastFromBytes(c.values), c.column.isImplausibleTime)
 	default:
 		if c.lo == math.MinInt64 && c.hi == math.MaxInt64 {
 			return true

@@ -20,7 +20,7 @@ func TestFormIsDecode(t *testing.T) {
 		arrow.PrimitiveTypes.Int8, arrow.PrimitiveTypes.Int64, arrow.PrimitiveTypes.Uint64, arrow.PrimitiveTypes.Float32, arrow.PrimitiveTypes.Float64,
 		arrow.FixedWidthTypes.Boolean, arrow.BinaryTypes.String, arrow.BinaryTypes.LargeBinary, arrow.FixedWidthTypes.Date32, arrow.FixedWidthTypes.Timestamp_ms,
 	} {
-		c, err := newColumn(fmt.Sprint("c", i), typ)
+		c, err := newInputColumn(fmt.Sprint("c", i), typ)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -28,7 +28,7 @@ func TestFormIsDecode(t *testing.T) {
 		fields = append(fields, arrow.Field{Name: c.name, Type: c.batch, Nullable: true})
 	}
 	v.schema = arrow.NewSchema(fields, nil)
-	h := new(workspace)
+	h := new(requestBuffers)
 	taken := 0
 	rapid.Check(t, func(r *rapid.T) {
 		rows := rapid.IntRange(1, 6).Draw(r, "rows")

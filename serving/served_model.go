@@ -36,7 +36,7 @@ type servedModel struct {
 	deltas   chan incomingDelta
 	expiry   <-chan time.Time // fires when the applied deltas expire; nil while their source is connected
 
-	loads   chan loadRequest
+	loads   chan holdVersionRequest
 	stopped chan struct{} // closed when the goroutine that follows the model has ended
 
 	mu      sync.Mutex              // guards the fields base, kept, labels, held and windows
@@ -69,7 +69,7 @@ type version struct {
 	generation uint64
 	learned    string // cut that the applied deltas reach, formatted for responses
 	model      *predict.Model
-	columns    []column
+	columns    []inputColumn
 	schema     *arrow.Schema // schema of the decoded columns
 	windows    *windowState  // provides the windowed aggregates that requests lack; nil if there is no window state
 	rows       int           // maximum number of rows in a request
@@ -88,11 +88,11 @@ type version struct {
 	free func()
 }
 
-// newConstant returns a version that accepts the same requests as v, but answers every row with values. It takes over
+// newConstantVersion returns a version that accepts the same requests as v, but answers every row with values. It takes over
 // one reference to v.
-func newConstant(v *version, values []float32) *version {
+func newConstantVersion(v *version, values []float32) *version {
 	c := &version{model: v.model, columns: v.columns, schema: v.schema, windows: v.windows, rows: v.rows, classes: v.classes, made: v.made, constant: values, free: v.release}
-	c.workspaces.New = func() any { return new(workspace) }
+	c.workspaces.New = func() any { return new(requestBuffers) }
 	c.refs.Store(1)
 	return c
 }
@@ -105,7 +105,7 @@ func newVersion(m *predict.Model, f *windowState, free func()) (v *version, err 
 	}
 	var fields []arrow.Field
 	for _, c := range acceptedInputs(m) {
-		col, err := newColumn(c.Name, c.Type)
+		col, err := newInputColumn(c.Name, c.Type)
 		if err != nil {
 			return nil, err
 		}
@@ -121,7 +121,7 @@ func newVersion(m *predict.Model, f *windowState, free func()) (v *version, err 
 	if v.made, err = derivedColumnsOf(m); err != nil {
 		return nil, err
 	}
-	v.workspaces.New = func() any { return &workspace{scorer: m.NewScorer()} }
+	v.workspaces.New = func() any { return &requestBuffers{scorer: m.NewScorer()} }
 	v.refs.Store(1)
 	return v, nil
 }
@@ -141,7 +141,7 @@ const (
 	roleTime              // optional event time of windowed aggregates; defaults to the present
 	roleNow               // optional event time that features read; filled in with the time of the request
 	roleMade              // optional windowed aggregate; computed by the server if omitted
-	roleBeyond            // optional windowed.BeyondColumn, with which a request that brings its aggregates marks stale rows
+	roleBeyond            // optional windowed.StaleStepsColumnName, with which a request that brings its aggregates marks stale rows
 	roleCounted           // optional predict.CountedColumn
 )
 
@@ -151,7 +151,7 @@ func (r inputRole) optional() bool { return r > roleSource }
 // acceptedInputs returns the columns that a request to the model may contain.
 func acceptedInputs(m *predict.Model) []inputWithRole {
 	var all []inputWithRole
-	plan, now := m.WindowPlan(), timeColumn(m)
+	plan, now := m.WindowPlan(), optionalEventTimeColumn(m)
 	for _, c := range m.Columns() {
 		in := inputWithRole{Column: c}
 		if c.Name == now {
@@ -171,12 +171,12 @@ func acceptedInputs(m *predict.Model) []inputWithRole {
 		for _, f := range plan.RequestColumns() {
 			add(f, roleSource)
 		}
-		for _, f := range plan.TimeFields() {
+		for _, f := range plan.TimeSourceColumns() {
 			add(f, roleTime)
 		}
 	}
 	if plan.HasForecasts() {
-		add(arrow.Field{Name: windowed.BeyondColumn(m.Spec()), Type: arrow.PrimitiveTypes.Float64}, roleBeyond)
+		add(arrow.Field{Name: windowed.StaleStepsColumnName(m.Spec()), Type: arrow.PrimitiveTypes.Float64}, roleBeyond)
 	}
 	if !m.Spec().HasLabel() {
 		add(arrow.Field{Name: predict.CountedColumn, Type: arrow.FixedWidthTypes.Boolean}, roleCounted)
@@ -248,7 +248,7 @@ func (m *servedModel) acquire(name string) (*version, error) {
 	}
 	n, err := strconv.ParseInt(name, 10, 64)
 	if err != nil || n < 1 || name[0] == '+' {
-		return nil, m.unknownVersion(name)
+		return nil, m.errUnknownVersion(name)
 	}
 	for _, v := range m.loadedVersions() {
 		if v.number == n && v.pin() { // the constant baseline has number 0, so it matches no requested version number
@@ -369,7 +369,7 @@ func (m *servedModel) setChampion(v *version) (before int64) {
 	if old != nil {
 		before = old.number
 	}
-	gone = append(gone, m.retire(old, v)...)
+	gone = append(gone, m.retireChampion(old, v)...)
 	m.mu.Unlock()
 	for _, g := range gone {
 		g.release()
@@ -377,9 +377,9 @@ func (m *servedModel) setChampion(v *version) (before int64) {
 	return before
 }
 
-// retire adds old, the champion before v, to the former champions and trims them to the number that v's spec requires.
+// retireChampion adds old, the champion before v, to the former champions and trims them to the number that v's spec requires.
 // It returns the versions to release. The caller holds mu.
-func (m *servedModel) retire(old, v *version) (gone []*version) {
+func (m *servedModel) retireChampion(old, v *version) (gone []*version) {
 	m.kept = slices.DeleteFunc(m.kept, func(k *version) bool { return k == v })
 	switch {
 	case old == v || old != nil && old.constant != nil:

@@ -65,7 +65,7 @@ type Config struct {
 	Isolator engine.IsolatedCompiler
 	// Tables caches the table files that successive versions of a large model share, so that the other roles of the
 	// process can use the same copy. If it is nil, these tables are shared only within the server.
-	Tables *snapshot.Cache
+	Tables *snapshot.TableCache
 	// Version is the version of the build, for server metadata.
 	Version string
 	// May returns an error unless the caller identified by ctx is authorized for the verb v on a model. The empty model
@@ -141,7 +141,7 @@ type Server struct {
 // New returns a Server, which does nothing until Run is called. It returns ErrInvalid for an invalid configuration.
 func New(cfg Config) (*Server, error) {
 	if cfg.Tables == nil {
-		cfg.Tables = new(snapshot.Cache)
+		cfg.Tables = new(snapshot.TableCache)
 	}
 	if cfg.Store == nil {
 		return nil, tidemill.Invalid("serving without a store", "give one")
@@ -171,13 +171,13 @@ func New(cfg Config) (*Server, error) {
 		cfg.Now = time.Now
 	}
 	if cfg.free == nil {
-		cfg.free = ram.Free
+		cfg.free = ram.AvailableBytes
 	}
 	s := &Server{
 		cfg: cfg, log: cfg.Logger, health: health.NewServer(), slots: make(chan struct{}, cfg.MaxConcurrent),
-		models: map[string]*servedModel{}, rescan: make(chan struct{}, 1), counted: make(chan struct{}, 1), loading: make(chan struct{}, processors()), bodies: rpc.NewBodies(cfg.MaxBodies),
+		models: map[string]*servedModel{}, rescan: make(chan struct{}, 1), counted: make(chan struct{}, 1), loading: make(chan struct{}, processors()), bodies: rpc.NewRequestMemory(cfg.MaxBodies),
 	}
-	s.queue, s.readings, s.retries = newQueue(processors(), cfg.Now), newQueue(processors(), cfg.Now), newRetryPacer(processors())
+	s.queue, s.readings, s.retries = newComputeQueue(processors(), cfg.Now), newComputeQueue(processors(), cfg.Now), newRetryPacer(processors())
 	var err error
 	if s.metrics, err = newMetrics(cfg.Metrics); err != nil {
 		return nil, err
@@ -292,7 +292,7 @@ func (s *Server) add(name string) (m *servedModel, added bool) {
 	}
 	m = &servedModel{
 		name: name, hint: make(chan struct{}, 1), started: make(chan struct{}), deltas: make(chan incomingDelta),
-		loads: make(chan loadRequest), stopped: make(chan struct{}), held: map[int64]*heldVersion{},
+		loads: make(chan holdVersionRequest), stopped: make(chan struct{}), held: map[int64]*heldVersion{},
 	}
 	s.models[name] = m
 	s.health.SetServingStatus("model/"+name, healthpb.HealthCheckResponse_NOT_SERVING)

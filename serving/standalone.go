@@ -18,7 +18,7 @@ func NewStandalone(ctx context.Context, cfg Config, model string, number int64) 
 	}
 	s.standalone, s.scanned = true, true
 	m, start := s.model(model), s.cfg.Now()
-	v, err := s.load(ctx, m, number)
+	v, err := s.loadAndVerifyVersion(ctx, m, number)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -28,8 +28,8 @@ func NewStandalone(ctx context.Context, cfg Config, model string, number int64) 
 	return s, func() { m.clear(); m.memory.Clear() }, nil
 }
 
-// missingAggregates returns the error for a request that lacks aggregates which the server cannot compute.
-func (v *version) missingAggregates(place []int) error {
+// errMissingAggregates returns the error for a request that lacks aggregates which the server cannot compute.
+func (v *version) errMissingAggregates(place []int) error {
 	var names []string
 	for c, p := range place {
 		if p == 0 && v.columns[c].role == roleMade {
@@ -37,5 +37,5 @@ func (v *version) missingAggregates(place []int) error {
 		}
 	}
 	return tidemill.Invalid("windowed aggregates are missing: %s; an exported model has no topic to compute them from",
-		"give them as columns, or give the rows to compute them from: predict --replay, replay=True in Python, Model.Replay in Go", jsonread.Clip(strings.Join(names, ", ")))
+		"give them as columns, or give the rows to compute them from: predict --replay, replay=True in Python, Model.Replay in Go", jsonread.TruncateForMessage(strings.Join(names, ", ")))
 }

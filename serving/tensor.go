@@ -30,7 +30,7 @@ type Input struct {
 	// the number of rows that have no value.
 	Missing int
 
-	ragged *ragged // row lengths of a list column; set by the method measureRowLengths
+	ragged *raggedListShape // row lengths of a list column; set by the method measureRowLengths
 }
 
 // Values are a tensor's elements in order. Which slice is used depends on the datatype.
@@ -113,8 +113,8 @@ func (t *Input) checkShape(maxRows int) error {
 	return nil
 }
 
-// elements returns the number of elements, which checkShape has bounded.
-func (t *Input) elements() int {
+// elementCount returns the number of elements, which checkShape has bounded.
+func (t *Input) elementCount() int {
 	if t.ragged != nil {
 		return int(t.ragged.offsets[t.Shape[0]])
 	}
@@ -131,7 +131,7 @@ func (t *Input) decode() (datatype, *Values, error) {
 	if err != nil {
 		return d, nil, err
 	}
-	n := t.elements()
+	n := t.elementCount()
 	var v *Values
 	switch {
 	case t.Values != nil:
@@ -139,9 +139,9 @@ func (t *Input) decode() (datatype, *Values, error) {
 			return d, nil, tidemill.Invalid("%d elements where the shape wants %d", "", v.count(d.kind), n)
 		}
 	case t.JSON != nil:
-		if v, err = decodeText(t, d, false); errors.Is(err, errOtherKind) {
+		if v, err = decodeJSONElements(t, d, false); errors.Is(err, errOtherKind) {
 			d = datatypes["BYTES"]
-			v, err = decodeText(t, d, true)
+			v, err = decodeJSONElements(t, d, true)
 		}
 	case d.kind == kindBytes:
 		v, err = decodeBytes(t.Raw, n)
@@ -193,10 +193,10 @@ func decodeRaw(raw []byte, d datatype, n int) (*Values, error) {
 		}
 	case kindFloat:
 		v.Floats = make([]float64, n)
-		rawFloats(v.Floats, raw, d)
+		decodeRawFloats(v.Floats, raw, d)
 	default:
 		v.Ints = make([]int64, n)
-		rawInts(v.Ints, raw, d)
+		decodeRawInts(v.Ints, raw, d)
 		if d.kind == kindBool {
 			for i, x := range v.Ints {
 				if x > 1 {
@@ -208,7 +208,7 @@ func decodeRaw(raw []byte, d datatype, n int) (*Values, error) {
 	return v, nil
 }
 
-func rawInts(dst []int64, raw []byte, d datatype) {
+func decodeRawInts(dst []int64, raw []byte, d datatype) {
 	signed := d.min < 0
 	for i := range dst {
 		var u uint64
@@ -231,7 +231,7 @@ func rawInts(dst []int64, raw []byte, d datatype) {
 	}
 }
 
-func rawFloats(dst []float64, raw []byte, d datatype) {
+func decodeRawFloats(dst []float64, raw []byte, d datatype) {
 	for i := range dst {
 		switch d.name {
 		case "FP16":
@@ -307,4 +307,4 @@ func (t *Input) describeElement(i int) string {
 }
 
 // Quote shortens and quotes a client's string for an error message.
-func Quote(s string) string { return strconv.Quote(jsonread.Clip(s)) }
+func Quote(s string) string { return strconv.Quote(jsonread.TruncateForMessage(s)) }

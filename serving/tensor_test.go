@@ -20,11 +20,11 @@ import (
 // decoded decodes a tensor for a column of the given type and formats the result.
 func decoded(t testing.TB, typ arrow.DataType, x Input) string {
 	t.Helper()
-	c, err := newColumn("c", typ)
+	c, err := newInputColumn("c", typ)
 	if err != nil {
 		t.Fatal(err)
 	}
-	arr, err := c.array(&x)
+	arr, err := c.decodeToArrow(&x)
 	if err != nil {
 		if !errors.Is(err, tidemill.ErrInvalid) {
 			t.Fatalf("%v is not ErrInvalid", err)
@@ -110,7 +110,7 @@ func TestColumns(t *testing.T) {
 			t.Errorf("%s as %s: %s, want %s", c.x.JSON, c.typ, got, c.want)
 		}
 	}
-	if _, err := newColumn("c", arrow.Null); !errors.Is(err, tidemill.ErrInvalid) {
+	if _, err := newInputColumn("c", arrow.Null); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Error("a column of nulls:", err)
 	}
 }
@@ -118,11 +118,11 @@ func TestColumns(t *testing.T) {
 func TestTimesEqualNumbers(t *testing.T) {
 	for _, unit := range []arrow.TimeUnit{arrow.Second, arrow.Millisecond, arrow.Microsecond, arrow.Nanosecond} {
 		typ := &arrow.TimestampType{Unit: unit}
-		c, err := newColumn("c", typ)
+		c, err := newInputColumn("c", typ)
 		if err != nil {
 			t.Fatal(err)
 		}
-		arr, err := c.array(&Input{Name: "c", Datatype: "BYTES", Shape: []int64{1}, JSON: []byte(`["2023-11-14T23:13:20+01:00"]`)})
+		arr, err := c.decodeToArrow(&Input{Name: "c", Datatype: "BYTES", Shape: []int64{1}, JSON: []byte(`["2023-11-14T23:13:20+01:00"]`)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -191,7 +191,7 @@ func FuzzRawTensor(f *testing.F) {
 		arrow.FixedWidthTypes.Boolean, arrow.BinaryTypes.String, arrow.ListOf(arrow.PrimitiveTypes.Int64), arrow.FixedWidthTypes.Date32}
 	f.Fuzz(func(t *testing.T, name string, data []byte, rows, width int64) {
 		for _, typ := range types {
-			c, err := newColumn("c", typ)
+			c, err := newInputColumn("c", typ)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -199,7 +199,7 @@ func FuzzRawTensor(f *testing.F) {
 			if x.checkShape(1024) != nil {
 				continue
 			}
-			arr, err := c.array(&x)
+			arr, err := c.decodeToArrow(&x)
 			if err != nil {
 				if !errors.Is(err, tidemill.ErrInvalid) {
 					t.Fatal(err)
@@ -241,16 +241,16 @@ func TestTimesInAnotherUnit(t *testing.T) {
 	const at = 1772499620 // 2026-03-03T01:00:20Z in Unix seconds
 	units := map[string]int64{"s": 1, "ms": 1e3, "us": 1e6, "ns": 1e9}
 	for _, unit := range []arrow.TimeUnit{arrow.Second, arrow.Millisecond, arrow.Microsecond, arrow.Nanosecond} {
-		c, err := newColumn("c", &arrow.TimestampType{Unit: unit})
+		c, err := newInputColumn("c", &arrow.TimestampType{Unit: unit})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if c.unit() != unit.String() {
-			t.Errorf("the unit is %q, want %s", c.unit(), unit)
+		if c.timeUnit() != unit.String() {
+			t.Errorf("the unit is %q, want %s", c.timeUnit(), unit)
 		}
 		for sent, per := range units {
 			x := at * per
-			form := newForm(&version{columns: []column{c}, schema: arrow.NewSchema([]arrow.Field{{Name: "c", Type: c.batch}}, nil)}, 1)
+			form := newReusableBatch(&version{columns: []inputColumn{c}, schema: arrow.NewSchema([]arrow.Field{{Name: "c", Type: c.batch}}, nil)}, 1)
 			raw := binary.LittleEndian.AppendUint64(nil, uint64(x))
 			for how, in := range map[string]Input{
 				"binary": {Datatype: "INT64", Raw: raw}, "float": {Datatype: "FP64", JSON: fmt.Appendf(nil, "[%d.0]", x)},
@@ -263,7 +263,7 @@ func TestTimesInAnotherUnit(t *testing.T) {
 				if how == "binary" && (form.fill([]Input{in}, []int{1}) != nil) != (sent == unit.String()) {
 					t.Errorf("%s as %s is filled in as it is", sent, unit)
 				}
-				arr, err := c.array(&in)
+				arr, err := c.decodeToArrow(&in)
 				if sent != unit.String() {
 					if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "row 0") {
 						t.Errorf("%s as %s, %s: %v", sent, unit, how, err)
@@ -276,14 +276,14 @@ func TestTimesInAnotherUnit(t *testing.T) {
 			}
 		}
 		for _, odd := range []int64{20260303} {
-			if !c.otherUnit(odd) {
+			if !c.isImplausibleTime(odd) {
 				t.Errorf("%d is taken for a time in %s", odd, unit)
 			}
 		}
-		if c.otherUnit(46214) != (unit >= arrow.Microsecond) {
+		if c.isImplausibleTime(46214) != (unit >= arrow.Microsecond) {
 			t.Errorf("a spreadsheet's number of a day in %s", unit)
 		}
-		if c.otherUnit(0) || c.otherUnit(3600) || c.otherUnit(-86400*units[unit.String()]) {
+		if c.isImplausibleTime(0) || c.isImplausibleTime(3600) || c.isImplausibleTime(-86400*units[unit.String()]) {
 			t.Errorf("times about 1970 are refused in %s", unit)
 		}
 	}

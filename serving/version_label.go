@@ -23,21 +23,21 @@ type versionLabel struct {
 // labelsEvery is the polling interval for a model's labels if changes are also announced by hints.
 const labelsEvery = time.Minute
 
-// labelState is the state of polling a model's labels. The goroutine that follows the model owns it.
-type labelState struct {
+// versionLabelPollState is the state of polling a model's labels. The goroutine that follows the model owns it.
+type versionLabelPollState struct {
 	chain  *snapshot.Chain
 	readAt time.Time
 	failed string // text of the last polling error, so that it is logged only once
 }
 
-// refreshLabels reads a model's labels and loads their versions, which stay in memory in addition to the champions. If
+// refreshVersionLabels reads a model's labels and loads their versions, which stay in memory in addition to the champions. If
 // the server receives hints, it reads the labels only after a hint or once every labelsEvery.
-func (s *Server) refreshLabels(ctx context.Context, m *servedModel, l *labelState, hinted bool) {
+func (s *Server) refreshVersionLabels(ctx context.Context, m *servedModel, l *versionLabelPollState, hinted bool) {
 	now := s.cfg.Now()
 	if !hinted && s.cfg.Idle > 0 && now.Sub(l.readAt) < labelsEvery {
 		return
 	}
-	err := s.readLabels(ctx, m, l)
+	err := s.readVersionLabels(ctx, m, l)
 	if ctx.Err() != nil {
 		return
 	}
@@ -52,7 +52,7 @@ func (s *Server) refreshLabels(ctx context.Context, m *servedModel, l *labelStat
 	}
 }
 
-func (s *Server) readLabels(ctx context.Context, m *servedModel, l *labelState) (err error) {
+func (s *Server) readVersionLabels(ctx context.Context, m *servedModel, l *versionLabelPollState) (err error) {
 	if l.chain == nil {
 		if l.chain, err = registry.VersionLabelChain(s.cfg.Store, m.name); err != nil {
 			return err
@@ -62,45 +62,45 @@ func (s *Server) readLabels(ctx context.Context, m *servedModel, l *labelState) 
 	if err != nil {
 		return err
 	}
-	for _, name := range m.labelNames() {
+	for _, name := range m.versionLabelNames() {
 		if _, still := want.Labels[name]; !still {
-			m.setLabel(name, nil)
+			m.setVersionLabel(name, nil)
 			s.metrics.version.DeleteLabelValues(m.name, name)
 		}
 	}
 	var failed error
 	for _, name := range slices.Sorted(maps.Keys(want.Labels)) {
 		n := want.Labels[name]
-		if m.labelServedBy(name, n) {
+		if m.servesVersionLabel(name, n) {
 			continue
 		}
 		v := m.pinLoaded(n)
 		if v == nil {
-			if v, err = s.loadInTurn(ctx, m, n); err != nil {
+			if v, err = s.loadWhenSlotFree(ctx, m, n); err != nil {
 				failed = errors.Join(failed, fmt.Errorf("label %s: %w", name, err))
-				m.setLabel(name, &versionLabel{version: n})
+				m.setVersionLabel(name, &versionLabel{version: n})
 				continue
 			}
 		}
-		m.setLabel(name, &versionLabel{n, v})
+		m.setVersionLabel(name, &versionLabel{n, v})
 		s.metrics.version.WithLabelValues(m.name, name).Set(float64(n))
 		s.log.Info("version label is live", "model", m.name, "label", name, "version", n)
 	}
 	return failed
 }
 
-// loadInTurn waits for a load slot and then loads version n. It is used for versions other than the champion.
-func (s *Server) loadInTurn(ctx context.Context, m *servedModel, n int64) (*version, error) {
+// loadWhenSlotFree waits for a load slot and then loads version n. It is used for versions other than the champion.
+func (s *Server) loadWhenSlotFree(ctx context.Context, m *servedModel, n int64) (*version, error) {
 	_, done, err := s.acquireLoadSlot(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	return s.load(ctx, m, n)
+	return s.loadAndVerifyVersion(ctx, m, n)
 }
 
-// setLabel sets a label, or removes it if l is nil. It takes over the caller's reference to the version.
-func (m *servedModel) setLabel(name string, l *versionLabel) {
+// setVersionLabel sets a label, or removes it if l is nil. It takes over the caller's reference to the version.
+func (m *servedModel) setVersionLabel(name string, l *versionLabel) {
 	m.mu.Lock()
 	old := m.labels[name]
 	switch {
@@ -121,16 +121,16 @@ func (m *servedModel) setLabel(name string, l *versionLabel) {
 	}
 }
 
-// labelServedBy reports whether version n answers the requests for a label.
-func (m *servedModel) labelServedBy(name string, n int64) bool {
+// servesVersionLabel reports whether version n answers the requests for a label.
+func (m *servedModel) servesVersionLabel(name string, n int64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l := m.labels[name]
 	return l.v != nil && l.v.number == n
 }
 
-// labelNames returns the labels in alphabetical order.
-func (m *servedModel) labelNames() []string {
+// versionLabelNames returns the labels in alphabetical order.
+func (m *servedModel) versionLabelNames() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Sorted(maps.Keys(m.labels))
@@ -178,8 +178,8 @@ func (m *servedModel) acquireByVersionLabel(name string) (*version, error) {
 	return nil, fmt.Errorf("version %d of model %s, which has the label %s, is not loaded yet: %w", l.version, m.name, name, tidemill.ErrNotReady)
 }
 
-// unknownVersion returns the error for a version name that is neither a number nor a label. The caller holds mu.
-func (m *servedModel) unknownVersion(name string) error {
+// errUnknownVersion returns the error for a version name that is neither a number nor a label. The caller holds mu.
+func (m *servedModel) errUnknownVersion(name string) error {
 	known := append([]string{champion, previous}, slices.Sorted(maps.Keys(m.labels))...)
 	return tidemill.Invalid("version %s", "give a whole number > 0, nothing, or one of "+strings.Join(known, ", "), Quote(name))
 }

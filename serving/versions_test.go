@@ -161,20 +161,20 @@ func TestBadVersionsAreNotServed(t *testing.T) {
 	w.crown("m", 2)
 	awaitFailure(before)
 	// Version 3 predicts its probe rows differently, and version 4 is not finite.
-	parity := predicttest.Files(t, "m", 3)
+	parity := predicttest.VersionFiles(t, "m", 3)
 	parity.Probes.Expected[0] += 0.01
 	w.write(parity)
 	before = failed()
 	w.crown("m", 3)
 	awaitFailure(before)
-	nan := predicttest.Files(t, "m", 4)
+	nan := predicttest.VersionFiles(t, "m", 4)
 	nan.Tables[0].Weights[0] /= 0
 	w.write(nan)
 	before = failed()
 	w.crown("m", 4)
 	awaitFailure(before)
 	// Version 5 loses a blob between publication and loading.
-	w.write(predicttest.Files(t, "m", 5))
+	w.write(predicttest.VersionFiles(t, "m", 5))
 	it := w.store.List(nil)
 	for {
 		o, err := it.Next(ctx)
@@ -287,7 +287,7 @@ func TestDamagedChampionRecord(t *testing.T) {
 	late.answers("", "1")
 	w.server.Hint("m")
 	w.answers("", "2")
-	w.write(predicttest.Files(t, "m", 3))
+	w.write(predicttest.VersionFiles(t, "m", 3))
 	w.crown("m", 3)
 	late.server.Hint("m")
 	w.await(3)
@@ -360,7 +360,7 @@ func TestNewerVersionIsLoadedFirst(t *testing.T) {
 		w.server.loading <- struct{}{}
 	}
 	for n := int64(2); n <= 4; n++ {
-		w.write(predicttest.Files(t, "m", n))
+		w.write(predicttest.VersionFiles(t, "m", n))
 		w.crown("m", n)
 	}
 	w.answers("", "1")
@@ -380,7 +380,7 @@ func TestAnswersWhileMemoryIsUsedAgain(t *testing.T) {
 	defer rows.Release()
 	want := map[int64][]float32{}
 	for n := int64(1); n <= 6; n++ {
-		f := predicttest.Files(t, "m", n)
+		f := predicttest.VersionFiles(t, "m", n)
 		for i := range 20_000 { // enough rows that their buffers are kept for reuse
 			f.Tables[0].IDs = append(f.Tables[0].IDs, tidemill.Mix(uint64(i))|1<<63)
 			f.Tables[0].Weights = append(f.Tables[0].Weights, float32(n))
@@ -454,7 +454,7 @@ func TestDeltasAreLoaded(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}})
 	rows := predicttest.Rows(50, 1)
 	defer rows.Release()
-	f := predicttest.Files(t, "m", 1)
+	f := predicttest.VersionFiles(t, "m", 1)
 	for i := range 400_000 {
 		f.Tables[0].IDs = append(f.Tables[0].IDs, tidemill.Mix(uint64(i)))
 		f.Tables[0].Weights = append(f.Tables[0].Weights, 1)

@@ -43,7 +43,7 @@ type windowState struct {
 
 	// follower and the identity of its topic belong to the goroutine that follows the topic. follower is nil until the
 	// topic has been opened.
-	follower *follow.Follower
+	follower *follow.WindowFollower
 	identity string
 
 	// Requests read the following fields.
@@ -73,7 +73,7 @@ func (s *Server) acquireWindows(ctx context.Context, m *servedModel, p *predict.
 	if !plan.HasAggregates() || s.standalone {
 		return nil, nil
 	}
-	spec, err := s.withPipes(ctx, p)
+	spec, err := s.specWithPipes(ctx, p)
 	if err != nil {
 		return nil, err
 	}
@@ -122,8 +122,8 @@ func (s *Server) acquireWindows(ctx context.Context, m *servedModel, p *predict.
 	return f, nil
 }
 
-// withPipes returns a version's spec with the pipes that fill its topic. Specs of earlier releases do not list them.
-func (s *Server) withPipes(ctx context.Context, p *predict.Model) (*tidemill.Spec, error) {
+// specWithPipes returns a version's spec with the pipes that fill its topic. Specs of earlier releases do not list them.
+func (s *Server) specWithPipes(ctx context.Context, p *predict.Model) (*tidemill.Spec, error) {
 	if s.cfg.WithPipes == nil || len(p.Spec().Stream.Pipes) > 0 || p.Spec().Stream.Kafka != nil {
 		return p.Spec(), nil
 	}
@@ -171,7 +171,7 @@ func (f *windowState) follow(ctx context.Context) {
 			continue
 		}
 		f.disconnected.Store(true)
-		f.caughtUp()
+		f.markCaughtUp()
 		if !complained {
 			f.log.Warn("cannot read the topic; windowed aggregates are not being updated", "err", err)
 			complained = true
@@ -180,8 +180,8 @@ func (f *windowState) follow(ctx context.Context) {
 	}
 }
 
-// caughtUp unblocks the versions that wait for the window state. Only the goroutine that follows the topic calls it.
-func (f *windowState) caughtUp() {
+// markCaughtUp unblocks the versions that wait for the window state. Only the goroutine that follows the topic calls it.
+func (f *windowState) markCaughtUp() {
 	select {
 	case <-f.ready:
 	default:
@@ -202,12 +202,12 @@ func (f *windowState) open(ctx context.Context) (*follow.Log, error) {
 	return f.part.Open(ctx, f.src)
 }
 
-// useSnapshot gives requests the aggregates of the job's newest snapshot, while the topic has never been readable.
-func (f *windowState) useSnapshot(ctx context.Context) error {
+// fallBackToSnapshot gives requests the aggregates of the job's newest snapshot, while the topic has never been readable.
+func (f *windowState) fallBackToSnapshot(ctx context.Context) error {
 	if f.pages != nil || !f.part.Own {
 		return nil
 	}
-	past, err := follow.ReadPast(ctx, f.store, f.job, f.part.Plan, f.spec.Train.Lanes > 0, nil)
+	past, err := follow.ReadWindowsFromSnapshot(ctx, f.store, f.job, f.part.Plan, f.spec.Train.Lanes > 0, nil)
 	if past != nil {
 		f.setPages(past.Pages)
 	}
@@ -236,14 +236,14 @@ func (f *windowState) restore(ctx context.Context, l *follow.Log) (err error) {
 	}
 	f.identity, f.follower.Prompt, f.follower.Incomplete = l.Info.Identity, true, false
 	f.setPages(f.follower.Pages)
-	return f.findNewestAppend(ctx, l)
+	return f.findNewestAppendTime(ctx, l)
 }
 
 // consumeRows adds the topic's rows to the window state until an error occurs.
 func (f *windowState) consumeRows(ctx context.Context) error {
 	l, err := f.open(ctx)
 	if err != nil {
-		return errors.Join(err, f.useSnapshot(ctx))
+		return errors.Join(err, f.fallBackToSnapshot(ctx))
 	}
 	defer l.Topic.Close()
 	if err := f.restore(ctx, l); err != nil {
@@ -260,7 +260,7 @@ func (f *windowState) consumeRows(ctx context.Context) error {
 		next := f.follower.Next.Clone()
 		f.next.Store(&next)
 		if next.Max(l.Info.Next).Rows() == next.Rows() {
-			f.caughtUp()
+			f.markCaughtUp()
 		}
 	}
 	noteProgress()
@@ -276,7 +276,7 @@ func (f *windowState) consumeRows(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		f.noteAppended(piece.Appended)
+		f.recordAppendTime(piece.Appended)
 		noteProgress()
 	}
 	return context.Cause(ctx)
@@ -303,8 +303,8 @@ func (f *windowState) watchPartitions(ctx context.Context, l *follow.Log) error 
 	}
 }
 
-// findNewestAppend determines the append time of the newest row that the restored snapshot includes.
-func (f *windowState) findNewestAppend(ctx context.Context, l *follow.Log) error {
+// findNewestAppendTime determines the append time of the newest row that the restored snapshot includes.
+func (f *windowState) findNewestAppendTime(ctx context.Context, l *follow.Log) error {
 	if f.through.Load() > 0 {
 		return nil
 	}
@@ -316,14 +316,14 @@ func (f *windowState) findNewestAppend(ctx context.Context, l *follow.Log) error
 			if err != nil {
 				return err
 			}
-			f.noteAppended(b.Appended)
+			f.recordAppendTime(b.Appended)
 		}
 	}
 	return nil
 }
 
-// noteAppended records that the state includes a row with the given append time.
-func (f *windowState) noteAppended(appended time.Time) {
+// recordAppendTime records that the state includes a row with the given append time.
+func (f *windowState) recordAppendTime(appended time.Time) {
 	if !appended.IsZero() {
 		f.through.Store(max(f.through.Load(), appended.UnixMilli()))
 	}
@@ -348,8 +348,8 @@ func (f *windowState) addAggregates(rows arrow.RecordBatch, now time.Time, water
 	return with, stale + l.Stale, err
 }
 
-// newestAppend returns the append time of the newest row in the state, or zero if there is none.
-func (f *windowState) newestAppend() time.Time {
+// newestAppendTime returns the append time of the newest row in the state, or zero if there is none.
+func (f *windowState) newestAppendTime() time.Time {
 	if ms := f.through.Load(); ms > 0 {
 		return time.UnixMilli(ms)
 	}

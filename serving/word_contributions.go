@@ -39,8 +39,8 @@ func (v *version) textFeatures() []tidemill.FeatureSpec {
 	return out
 }
 
-// explainWords computes the output wordsName.
-func (v *version) explainWords(ctx context.Context, rows arrow.RecordBatch, s *predict.Scorer, t *queuedRequest) (*Made, error) {
+// computeWordContributions computes the output wordsName.
+func (v *version) computeWordContributions(ctx context.Context, rows arrow.RecordBatch, s *predict.Scorer, t *queuedRequest) (*Made, error) {
 	m, texts := &Made{Name: wordsName, Datatype: "BYTES"}, v.textFeatures()
 	if len(texts) > 0 {
 		var err error

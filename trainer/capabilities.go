@@ -58,10 +58,10 @@ func capableMembers(n requirements, workers map[string]int, ps []string, profile
 }
 
 // compile compiles a spec of the job. It retries while the store with the spec's files is unreachable.
-func (r *run) compile(ctx context.Context, s *tidemill.Spec) (*model.Model, error) {
+func (r *jobRunner) compile(ctx context.Context, s *tidemill.Spec) (*model.Model, error) {
 	for wait := (retry.Backoff{First: 50 * time.Millisecond, Most: 5 * time.Second}); ; wait.Wait(ctx) {
 		m, err := model.CompileFromStore(ctx, r.t.cfg.Bucket, s, r.schema, engine.Options{})
-		if !wire.Transient(err) || ctx.Err() != nil {
+		if !wire.IsTransient(err) || ctx.Err() != nil {
 			r.failures.recordAttempt(stepCompile, nil)
 			return m, err
 		}

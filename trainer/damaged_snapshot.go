@@ -16,7 +16,7 @@ import (
 // deferDamageReport delays a report of a damaged snapshot until recovery advice is available, and returns true if it did. The
 // advice names an intact snapshot. Finding one reads much data, so one background search serves all reports that arrive
 // meanwhile. Some of the reports may be out of date when the search ends.
-func (r *run) deferDamageReport(ctx context.Context, ev *core.Event) bool {
+func (r *jobRunner) deferDamageReport(ctx context.Context, ev *core.Event) bool {
 	if ev.Kind != core.ReportIn || !strings.Contains(ev.Report.Fault, tidemill.ErrCorrupt.Error()) {
 		return false
 	}
@@ -29,7 +29,7 @@ func (r *run) deferDamageReport(ctx context.Context, ev *core.Event) bool {
 
 // sendDamageReports adds the advice to the held reports of damage, and passes them to the core. The job then fails, unless all
 // reports are out of date.
-func (r *run) sendDamageReports(ctx context.Context, advice string) {
+func (r *jobRunner) sendDamageReports(ctx context.Context, advice string) {
 	for _, ev := range r.damaged {
 		if tidemill.JobOver(r.core.Assignment().State) {
 			break

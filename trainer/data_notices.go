@@ -27,10 +27,10 @@ const (
 )
 
 // monitorNewRows samples the newest rows of the job's topic for anomalies whenever there are new rows, until ctx ends.
-func (r *run) monitorNewRows(ctx context.Context) {
-	past, odd := r.newColumnStats(), &notNumbers{columns: map[string]int{}}
+func (r *jobRunner) monitorNewRows(ctx context.Context) {
+	past, odd := r.newColumnStats(), &nanValueCounts{columns: map[string]int{}}
 	var seen tidemill.Cut
-	var copies copiesCheck
+	var copies duplicateRowCheck
 	warned := map[string]bool{}
 	publish := func(kind string, n int) {
 		if f := r.t.cfg.Events.Noticed; f != nil {
@@ -50,7 +50,7 @@ func (r *run) monitorNewRows(ctx context.Context) {
 			return
 		}
 		began := time.Now()
-		info, fetchedAt, err := r.cachedInfo(ctx)
+		info, fetchedAt, err := r.cachedTopicInfo(ctx)
 		events = fetchedAt
 		if err != nil {
 			if ctx.Err() == nil {
@@ -73,7 +73,7 @@ func (r *run) monitorNewRows(ctx context.Context) {
 		if !slices.ContainsFunc(found, func(n wire.Notice) bool { return n.Kind == columnstats.Column }) {
 			past.Add(now)
 		}
-		if err := r.checkCopies(ctx, &copies); err != nil && ctx.Err() == nil {
+		if err := r.checkDuplicateRowsIfDue(ctx, &copies); err != nil && ctx.Err() == nil {
 			r.log.Debug("the topic cannot be checked for duplicates", "err", err)
 		}
 		found = append(found, copies.notices...)
@@ -103,7 +103,7 @@ func (r *run) monitorNewRows(ctx context.Context) {
 // newestRowStats returns column statistics for the newest rows of each partition that has grown beyond the given cut. The first
 // call also samples the oldest rows, and adds them to the statistics in the argument past. The last argument counts the
 // computed values that are NaN in any of these rows.
-func (r *run) newestRowStats(ctx context.Context, info source.Info, seen tidemill.Cut, past *columnstats.Census, odd *notNumbers) (*columnstats.Census, tidemill.Cut, error) {
+func (r *jobRunner) newestRowStats(ctx context.Context, info source.Info, seen tidemill.Cut, past *columnstats.PresenceCounts, odd *nanValueCounts) (*columnstats.PresenceCounts, tidemill.Cut, error) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	next := slices.Clone(info.Next)
@@ -151,7 +151,7 @@ func (r *run) newestRowStats(ctx context.Context, info source.Info, seen tidemil
 }
 
 // newColumnStats returns empty statistics for the columns that the job reads.
-func (r *run) newColumnStats() *columnstats.Census {
+func (r *jobRunner) newColumnStats() *columnstats.PresenceCounts {
 	var names []string
 	for _, c := range r.model.Load().Plan.Columns() {
 		names = append(names, c.Name)
@@ -168,7 +168,7 @@ func (r *run) newColumnStats() *columnstats.Census {
 		if name == "" {
 			continue
 		}
-		for _, name := range r.model.Load().Plan.Sources(name) {
+		for _, name := range r.model.Load().Plan.SourceColumns(name) {
 			if !slices.Contains(names, name) {
 				names = append(names, name)
 			}
@@ -177,23 +177,23 @@ func (r *run) newColumnStats() *columnstats.Census {
 	c := columnstats.New(names, r.spec.Time.Column)
 	c.Expected = r.spec.Label.Delay.Time + r.spec.Time.MaxOutOfOrder
 	// A window is exact only to a twelfth of its length. An update that brings a label has the time of its first record.
-	if memory := r.model.Load().Memory; memory != nil && memory.NeedsEventTime() && !windowed.HasUpdates(&r.spec) {
+	if memory := r.model.Load().Memory; memory != nil && memory.NeedsEventTime() && !windowed.CountsFirstRecordOnly(&r.spec) {
 		c.Tolerated = max(r.spec.Time.MaxOutOfOrder, memory.MaxLookback()/12)
 	}
-	if r.spec.Time.Zone == "" && r.model.Load().Plan.TimeIsLocal() {
+	if r.spec.Time.Zone == "" && r.model.Load().Plan.TimesMayLackZone() {
 		c.Near = func(ahead time.Duration) string { return zone.NameForOffset(ahead, time.Now()) }
 	}
 	return c
 }
 
-// notNumbers counts, over all sampled rows, the values of computed columns that are missing because the result is not a
+// nanValueCounts counts, over all sampled rows, the values of computed columns that are missing because the result is not a
 // number.
-type notNumbers struct {
+type nanValueCounts struct {
 	rows    int
 	columns map[string]int
 }
 
-func (o *notNumbers) notices() (all []wire.Notice) {
+func (o *nanValueCounts) notices() (all []wire.Notice) {
 	for _, name := range slices.Sorted(maps.Keys(o.columns)) {
 		all = append(all, wire.Notice{Kind: wire.NoticeNumber, Column: name, What: fmt.Sprintf("column %q is missing in %d of %d sampled rows, because its expression does not give a number there", name, o.columns[name], o.rows)})
 	}
@@ -202,7 +202,7 @@ func (o *notNumbers) notices() (all []wire.Notice) {
 
 // addRangeToStats adds at most n rows from the beginning of a range of partition p to the column statistics c, and counts their
 // computed values that are NaN.
-func (r *run) addRangeToStats(ctx context.Context, topic source.Topic, p int, rng tidemill.Range, n int64, c *columnstats.Census, odd *notNumbers) error {
+func (r *jobRunner) addRangeToStats(ctx context.Context, topic source.Topic, p int, rng tidemill.Range, n int64, c *columnstats.PresenceCounts, odd *nanValueCounts) error {
 	var times, all []int64
 	defer func() { c.AddEventTimes(all) }()
 	for b, err := range source.ScanHead(ctx, topic, p, rng, n, sampleRows) {
@@ -212,14 +212,14 @@ func (r *run) addRangeToStats(ctx context.Context, topic source.Topic, p int, rn
 		c.Count(p, b.Rows)
 		for _, bad := range b.Bad {
 			if bad.Cause == tidemill.OtherType {
-				c.OtherType()
+				c.CountOtherRecordType()
 			}
 		}
 		odd.rows += int(b.Rows.NumRows())
-		for name, n := range r.model.Load().Plan.NotNumbers(b.Rows) {
+		for name, n := range r.model.Load().Plan.CountNonNumericResults(b.Rows) {
 			odd.columns[name] += n
 		}
-		times = r.model.Load().Plan.Times(times, b.Rows)
+		times = r.model.Load().Plan.RowEventTimes(times, b.Rows)
 		for _, ms := range times {
 			if ms == feature.NoTime {
 				continue
@@ -233,10 +233,10 @@ func (r *run) addRangeToStats(ctx context.Context, topic source.Topic, p int, rn
 	return nil
 }
 
-// checkLearning warns if a snapshot's progressive validation shows that the model has stopped learning, and updates the
+// warnIfNotLearning warns if a snapshot's progressive validation shows that the model has stopped learning, and updates the
 // metric for that notice.
-func (r *run) checkLearning(s *progress.State, bad map[string]int64) {
-	why := progress.ModelWarning(&r.spec, s.Recent(progress.RecentExamples), bad)
+func (r *jobRunner) warnIfNotLearning(s *progress.State, bad map[string]int64) {
+	why := progress.ModelWarning(&r.spec, s.RecentReport(progress.RecentExamples), bad)
 	if why != "" && !r.notLearning {
 		r.log.Warn("the model is not learning", "why", why)
 	}

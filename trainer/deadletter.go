@@ -18,12 +18,12 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// deadLetters appends a job's bad rows to its dead-letter topic, after the manifest that lists them is committed. Only
+// deadLetterWriter appends a job's bad rows to its dead-letter topic, after the manifest that lists them is committed. Only
 // the newest manifest is needed, because each manifest lists a row again until a snapshot request confirms that the row
 // is in the topic. Appends are keyed by lineage, partition and offset, so a repeated append, by this trainer or its
 // successor, adds nothing.
-type deadLetters struct {
-	r    *run
+type deadLetterWriter struct {
+	r    *jobRunner
 	log  *slog.Logger
 	kick chan struct{} // wakes the goroutine that appends the dead letters; capacity 1
 
@@ -37,12 +37,12 @@ type deadLetters struct {
 // maxDead is the maximum number of bad rows that a manifest lists. Later manifests list the rest.
 const maxDead = 1 << 16
 
-func newDeadLetters(r *run) *deadLetters {
-	return &deadLetters{r: r, log: r.log, kick: make(chan struct{}, 1)}
+func newDeadLetterWriter(r *jobRunner) *deadLetterWriter {
+	return &deadLetterWriter{r: r, log: r.log, kick: make(chan struct{}, 1)}
 }
 
 // enqueueBadRows queues the bad rows of a committed manifest.
-func (d *deadLetters) enqueueBadRows(m *snapshot.Manifest) {
+func (d *deadLetterWriter) enqueueBadRows(m *snapshot.Manifest) {
 	d.mu.Lock()
 	d.todo = m
 	d.mu.Unlock()
@@ -50,7 +50,7 @@ func (d *deadLetters) enqueueBadRows(m *snapshot.Manifest) {
 }
 
 // finish signals that no further manifest will come.
-func (d *deadLetters) finish() {
+func (d *deadLetterWriter) finish() {
 	d.mu.Lock()
 	d.final = true
 	d.mu.Unlock()
@@ -58,14 +58,14 @@ func (d *deadLetters) finish() {
 }
 
 // appendedCut returns the cut before which all bad rows are in the dead-letter topic. It may be nil.
-func (d *deadLetters) appendedCut() tidemill.Cut {
+func (d *deadLetterWriter) appendedCut() tidemill.Cut {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.settled.Clone()
 }
 
 // pendingRows returns the number of rows that still have to be appended, and the last error if appending fails.
-func (d *deadLetters) pendingRows() (rows int, trouble string) {
+func (d *deadLetterWriter) pendingRows() (rows int, trouble string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.todo != nil {
@@ -79,7 +79,7 @@ func (d *deadLetters) pendingRows() (rows int, trouble string) {
 }
 
 // lowerCutToPending lowers each offset of the given cut to the partition's first bad row that is not in the dead-letter topic yet.
-func (d *deadLetters) lowerCutToPending(cut tidemill.Cut) {
+func (d *deadLetterWriter) lowerCutToPending(cut tidemill.Cut) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.todo == nil {
@@ -93,7 +93,7 @@ func (d *deadLetters) lowerCutToPending(cut tidemill.Cut) {
 }
 
 // run appends dead letters until ctx ends, or until all are appended after finish.
-func (d *deadLetters) run(ctx context.Context) {
+func (d *deadLetterWriter) run(ctx context.Context) {
 	wait := retry.Backoff{First: 50 * time.Millisecond, Most: 10 * time.Second}
 	for ctx.Err() == nil {
 		d.mu.Lock()
@@ -137,7 +137,7 @@ func (d *deadLetters) run(ctx context.Context) {
 
 // appendedCutAfter returns the cut before which all bad rows are in the dead-letter topic once m's rows have been appended. The
 // caller holds mu.
-func (d *deadLetters) appendedCutAfter(m *snapshot.Manifest) tidemill.Cut {
+func (d *deadLetterWriter) appendedCutAfter(m *snapshot.Manifest) tidemill.Cut {
 	cut := m.Cut.Clone()
 	if len(m.BadRows) < maxDead {
 		return cut
@@ -158,7 +158,7 @@ func (d *deadLetters) appendedCutAfter(m *snapshot.Manifest) tidemill.Cut {
 }
 
 // append adds the rows that m lists and the topic does not have yet.
-func (d *deadLetters) append(ctx context.Context, m *snapshot.Manifest) error {
+func (d *deadLetterWriter) append(ctx context.Context, m *snapshot.Manifest) error {
 	own := m.BadRows
 	if a := m.Ancestor; a != nil && len(a.Lines) > 0 {
 		// Bad rows from before the job's current lineage (its history of snapshots) began are dead letters of the
@@ -198,7 +198,7 @@ func (d *deadLetters) append(ctx context.Context, m *snapshot.Manifest) error {
 }
 
 // appendPartition appends the bad rows of one of the job's partitions, and returns how many were new.
-func (d *deadLetters) appendPartition(ctx context.Context, t *deadletter.Writer, p int, bad []snapshot.BadRow, at time.Time) (added int, err error) {
+func (d *deadLetterWriter) appendPartition(ctx context.Context, t *deadletter.Writer, p int, bad []snapshot.BadRow, at time.Time) (added int, err error) {
 	prefix := fmt.Sprintf("%s/%d", d.r.line, p)
 	key, err := t.LastKey(ctx, prefix)
 	if err != nil {
@@ -206,7 +206,7 @@ func (d *deadLetters) appendPartition(ctx context.Context, t *deadletter.Writer,
 	}
 	after := int64(0)
 	if key != "" {
-		if _, after, err = source.ParseKey(key); err != nil {
+		if _, after, err = source.SplitAppendKey(key); err != nil {
 			return 0, err
 		}
 		bad = slices.DeleteFunc(slices.Clone(bad), func(b snapshot.BadRow) bool { return b.Offset <= after })
@@ -214,7 +214,7 @@ func (d *deadLetters) appendPartition(ctx context.Context, t *deadletter.Writer,
 	if len(bad) == 0 {
 		return 0, nil
 	}
-	origin := d.r.logOf(p)
+	origin := d.r.logOfPartition(p)
 	log, err := source.OpenPicker(ctx, d.r.t.cfg.Source, &d.r.spec.Stream, origin)
 	if err != nil {
 		return 0, err
@@ -246,12 +246,12 @@ func (d *deadLetters) appendPartition(ctx context.Context, t *deadletter.Writer,
 }
 
 // open opens the dead-letter topic, and creates it if necessary.
-func (d *deadLetters) open(ctx context.Context) (*deadletter.Writer, error) {
+func (d *deadLetterWriter) open(ctx context.Context) (*deadletter.Writer, error) {
 	return deadletter.Open(ctx, d.r.t.cfg.Source, deadletter.TopicName(d.r.job), d.r.schema)
 }
 
-// tooMany returns the message for a job that pauses because m counts too many bad rows.
-func (d *deadLetters) tooMany(m *snapshot.Manifest) string {
+// tooManyBadRowsMessage returns the message for a job that pauses because m counts too many bad rows.
+func (d *deadLetterWriter) tooManyBadRowsMessage(m *snapshot.Manifest) string {
 	budget := d.r.spec.Train.MaxBadRows
 	d.r.t.mu.Lock()
 	if p := d.r.asg.Pardon; !p.MaxBadRows.IsZero() {
@@ -269,7 +269,7 @@ func (d *deadLetters) tooMany(m *snapshot.Manifest) string {
 		b := m.BadRows[i]
 		newest = append(newest, fmt.Sprintf("offset %d of partition %d (%s)", b.Offset, b.Partition, b.Reason))
 	}
-	if progress.Diverged(m.BadCounts) { // the model has diverged, and the rows are not at fault
+	if progress.BadRowsSuggestDivergence(m.BadCounts) { // the model has diverged, and the rows are not at fault
 		return fmt.Sprintf("%s. The rows are in topic %s", progress.ModelWarning(&d.r.spec, progress.Report{}, m.BadCounts), deadletter.TopicName(d.r.job))
 	}
 	return fmt.Sprintf("%d rows were put aside as bad (%s), more than train.max_bad_rows: %s allows; the newest: %s. They are in topic %s. Accept them with `tidemill job %s resume`, "+

@@ -42,8 +42,8 @@ const (
 // errNoDeltas means that the job's parameters change in a way that deltas cannot express.
 var errNoDeltas = errors.New("the job's deltas would be as large as its versions")
 
-// followDeltas requests deltas while they have a receiver, as often as their cost and the job's spec allow.
-func (r *run) followDeltas(ctx context.Context) {
+// requestDeltasPeriodically requests deltas while they have a receiver, as often as their cost and the job's spec allow.
+func (r *jobRunner) requestDeltasPeriodically(ctx context.Context) {
 	receiver := r.t.cfg.Deltas
 	if receiver == nil {
 		return
@@ -83,14 +83,14 @@ func (r *run) followDeltas(ctx context.Context) {
 		if took.err != nil && !errors.Is(took.err, tidemill.ErrConflict) {
 			wait = max(wait, deltaRest)
 		}
-		r.pauseDeltas(ctx, wait, float64(counted-events)/began.Sub(last).Seconds())
+		r.waitBetweenDeltas(ctx, wait, float64(counted-events)/began.Sub(last).Seconds())
 		events, last = counted, began
 	}
 }
 
-// pauseDeltas waits between two deltas. rate is the job's number of events per second before the last one. The pause
+// waitBetweenDeltas waits between two deltas. rate is the job's number of events per second before the last one. The pause
 // ends early if that rate falls to a quarter: a backlog has then ended, and deltas are cheap again.
-func (r *run) pauseDeltas(ctx context.Context, wait time.Duration, rate float64) {
+func (r *jobRunner) waitBetweenDeltas(ctx context.Context, wait time.Duration, rate float64) {
 	least := min(wait, r.spec.Serve.Every)
 	retry.Sleep(ctx, least)
 	for wait -= least; wait > 0; wait -= deltaRest {
@@ -101,8 +101,8 @@ func (r *run) pauseDeltas(ctx context.Context, wait time.Duration, rate float64)
 	}
 }
 
-// gapNotices returns a notice if the job's live updates do not reach its replicas. The trainer's mu must not be held.
-func (r *run) gapNotices() []wire.Notice {
+// liveUpdateGapNotices returns a notice if the job's live updates do not reach its replicas. The trainer's mu must not be held.
+func (r *jobRunner) liveUpdateGapNotices() []wire.Notice {
 	r.t.mu.Lock()
 	what := r.deltaTrouble
 	r.t.mu.Unlock()
@@ -121,8 +121,8 @@ type deltaResult struct {
 	err  error
 }
 
-// takeDelta fetches the changes from all servers and forwards them, in a new goroutine.
-func (r *run) takeDelta(ctx context.Context, e core.Effect) {
+// fetchAndForwardDelta fetches the changes from all servers and forwards them, in a new goroutine.
+func (r *jobRunner) fetchAndForwardDelta(ctx context.Context, e core.Effect) {
 	a := r.core.Assignment()
 	r.t.mu.Lock()
 	members := r.asg.Members
@@ -148,7 +148,7 @@ func (r *run) takeDelta(ctx context.Context, e core.Effect) {
 
 // fetchDelta fetches each server's changes and joins them into one delta. It also returns the time at which the last
 // server captured its state.
-func (r *run) fetchDelta(ctx context.Context, a *tidemill.Assignment, members map[string]tidemill.Member, e *core.Effect) (*delta.Delta, time.Time, error) {
+func (r *jobRunner) fetchDelta(ctx context.Context, a *tidemill.Assignment, members map[string]tidemill.Member, e *core.Effect) (*delta.Delta, time.Time, error) {
 	ctx, cancel := context.WithTimeout(ctx, deltaLimit)
 	defer cancel()
 	parts, captured := make([]*delta.Delta, len(e.PS)), make(chan time.Time, len(e.PS))
@@ -160,7 +160,7 @@ func (r *run) fetchDelta(ctx context.Context, a *tidemill.Assignment, members ma
 			if err != nil {
 				return err
 			}
-			parts[i], err = ps.Changes(gctx, &wire.ChangesRequest{
+			parts[i], err = ps.Changes(gctx, &wire.DeltaRequest{
 				Job: r.job, Generation: a.Generation, Routes: a.Routes(), Number: e.Number, Base: e.Base, Since: e.Since, Round: e.Round, Cut: e.Cut,
 			}, func() {
 				captured <- time.Now()

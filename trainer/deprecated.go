@@ -92,9 +92,9 @@ type (
 // the embedded field has another name in package jobs.
 type SubmitStatus struct {
 	JobStatus
-	From    *snapshot.Ancestor `json:"from,omitempty"`
-	Carried []warmstart.Item   `json:"carried,omitempty"`
-	Notes   []string           `json:"notes,omitempty"`
+	From    *snapshot.WarmStartAncestor `json:"from,omitempty"`
+	Carried []warmstart.PlanItem        `json:"carried,omitempty"`
+	Notes   []string                    `json:"notes,omitempty"`
 }
 
 // SavepointStatus is the answer to VerbSavepoint.

@@ -25,9 +25,9 @@ func evaluationCutPositions(a *tidemill.Assignment) []int64 {
 	return out
 }
 
-// cutsBacklogs reports whether a job makes versions within each backlog after the initial one. It does not if the spec
+// makesVersionsInBacklogs reports whether a job makes versions within each backlog after the initial one. It does not if the spec
 // sets the interval between versions.
-func cutsBacklogs(a *tidemill.Assignment) bool {
+func makesVersionsInBacklogs(a *tidemill.Assignment) bool {
 	return a.Spec.Gate.Lined() && a.Spec.Gate.Every == 0 && a.Spec.Train.Snapshot.Rows == 0
 }
 

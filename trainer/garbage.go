@@ -20,9 +20,9 @@ import (
 )
 
 // garbageCollector deletes a job's snapshots and its model's versions once they are no longer needed. snapshot.PlanCollection and
-// registry.RetireVersions hold the retention rules; the cleaner adds the items that this process is using.
+// registry.ChooseVersionsToRetire hold the retention rules; the cleaner adds the items that this process is using.
 type garbageCollector struct {
-	r    *run
+	r    *jobRunner
 	log  *slog.Logger
 	kick chan struct{} // requests a collection; capacity 1
 	over chan struct{} // closed once the job makes no more snapshots
@@ -36,17 +36,17 @@ type garbageCollector struct {
 
 	// The following fields belong to the goroutine that executes cleaner.run.
 	files      *registry.VersionFileCache
-	collector  *snapshot.Collector
+	collector  *snapshot.GarbageCollector
 	trouble    string          // the warning of the collector's last run, so that it is logged only once
 	parents    map[int64]int64 // cache of each snapshot's parent
 	snapshotOf map[int64]int64 // cache of each version's snapshot; 0 for a version of another job
 }
 
-func newCleaner(r *run) (*garbageCollector, error) {
-	c, err := snapshot.NewCollector(r.t.cfg.Bucket, r.job, r.t.cfg.Member.ID)
+func newGarbageCollector(r *jobRunner) (*garbageCollector, error) {
+	c, err := snapshot.NewGarbageCollector(r.t.cfg.Bucket, r.job, r.t.cfg.Member.ID)
 	return &garbageCollector{
 		r: r, log: r.log, kick: make(chan struct{}, 1), over: make(chan struct{}), offering: map[int64]bool{},
-		collector: c, files: registry.NewFiles(r.t.cfg.Bucket, r.spec.Model), parents: map[int64]int64{}, snapshotOf: map[int64]int64{},
+		collector: c, files: registry.NewVersionFileCache(r.t.cfg.Bucket, r.spec.Model), parents: map[int64]int64{}, snapshotOf: map[int64]int64{},
 	}, err
 }
 
@@ -96,7 +96,7 @@ func (k *garbageCollector) run(ctx context.Context) {
 
 // awaitTurn waits for the trainer's limit on collections, unless the store is short of space or the job is over.
 func (k *garbageCollector) awaitTurn(ctx context.Context) {
-	if diskspace.IsCrowded(k.r.t.cfg.Bucket) {
+	if diskspace.IsNearlyFull(k.r.t.cfg.Bucket) {
 		return
 	}
 	turn := time.NewTimer(k.r.t.collections.Reserve().Delay())
@@ -176,7 +176,7 @@ func (k *garbageCollector) needed(ctx context.Context) (map[int64]bool, error) {
 // (the anchor), or can still be published.
 func (k *garbageCollector) snapshotsInUse(ctx context.Context) ([]int64, error) {
 	b, model := k.r.t.cfg.Bucket, k.r.spec.Model
-	versions, err := registry.InPlay(ctx, b, model)
+	versions, err := registry.ActiveVersions(ctx, b, model)
 	if err != nil {
 		return nil, err
 	}
@@ -184,7 +184,7 @@ func (k *garbageCollector) snapshotsInUse(ctx context.Context) ([]int64, error) 
 	for _, n := range versions {
 		of, known := k.snapshotOf[n]
 		if !known {
-			v, err := registry.ReadVersionRecord(ctx, b, model, n)
+			v, err := registry.ReadVersionMetadata(ctx, b, model, n)
 			if err != nil && !retry.IsDataLoss(err) {
 				return nil, err
 			}
@@ -215,7 +215,7 @@ const mostRecords = 1000
 // removeOldVersions removes the files of versions that are no longer retained. It retains fewer if they are large, or if the store's disk is nearly full.
 func (k *garbageCollector) removeOldVersions(ctx context.Context, keep int) (err error) {
 	b, model := k.r.t.cfg.Bucket, k.r.spec.Model
-	most, crowded := max(keep, tidemill.KeepVersions), diskspace.IsCrowded(b)
+	most, crowded := max(keep, tidemill.KeepVersions), diskspace.IsNearlyFull(b)
 	if crowded {
 		most = keep
 	}
@@ -240,7 +240,7 @@ func (k *garbageCollector) removeOldVersions(ctx context.Context, keep int) (err
 		}
 	}
 	if large || len(gone) > 0 { // an earlier job may have left table files that versions shared (layers)
-		if err := k.files.CollectLayers(ctx); err != nil {
+		if err := k.files.DeleteUnusedLayers(ctx); err != nil {
 			return err
 		}
 	}

@@ -21,8 +21,8 @@ const copyLimit = 15 * time.Second
 
 // requestShardCopy asks a parameter server to copy a shard or, while training is paused, to fetch the shard's last changes. It
 // posts the result to the core.
-func (r *run) requestShardCopy(ctx context.Context, e core.Effect, a tidemill.Assignment) {
-	req := &wire.AdoptRequest{
+func (r *jobRunner) requestShardCopy(ctx context.Context, e core.Effect, a tidemill.Assignment) {
+	req := &wire.AdoptShardRequest{
 		Job: r.job, Generation: a.Generation, Routes: a.Routes(), Shard: e.Shard,
 		Rest: e.Kind == core.SettleShard, Round: e.Round, Cut: e.Cut,
 	}
@@ -33,7 +33,7 @@ func (r *run) requestShardCopy(ctx context.Context, e core.Effect, a tidemill.As
 		ctx, cancel = context.WithTimeout(ctx, settleLimit)
 		defer cancel()
 	}
-	err := r.untilAdopted(ctx, e.Member, req)
+	err := r.retryUntilShardAdopted(ctx, e.Member, req)
 	if err != nil {
 		r.log.Warn("cannot move a shard; it stays with its current server", "shard", e.Shard, "to", e.Member, "err", err)
 		done.Kind = core.Unmoved
@@ -41,7 +41,7 @@ func (r *run) requestShardCopy(ctx context.Context, e core.Effect, a tidemill.As
 	r.post(over, done)
 }
 
-func (r *run) untilAdopted(ctx context.Context, member string, req *wire.AdoptRequest) error {
+func (r *jobRunner) retryUntilShardAdopted(ctx context.Context, member string, req *wire.AdoptShardRequest) error {
 	began := time.Now()
 	for wait := (retry.Backoff{First: 5 * time.Millisecond, Most: 200 * time.Millisecond}); ; {
 		m, ok := r.t.members.get(member)

@@ -16,15 +16,15 @@ const (
 	lagMarks     = 720              // number of samples of the log ends to keep
 )
 
-// endSample is the end offsets of a job's partitions at one time.
-type endSample struct {
+// endOffsetSample is the end offsets of a job's partitions at one time.
+type endOffsetSample struct {
 	at   time.Time
 	ends tidemill.Cut
 }
 
 // lagOf returns each partition's lag behind its log, in rows and seconds. marks are samples of the log ends, oldest
 // first. A row's age is counted from the last sample that did not yet include it.
-func lagOf(marks []endSample, cut tidemill.Cut) []wire.Lag {
+func lagOf(marks []endOffsetSample, cut tidemill.Cut) []wire.Lag {
 	if len(marks) == 0 {
 		return nil
 	}
@@ -47,7 +47,7 @@ func lagOf(marks []endSample, cut tidemill.Cut) []wire.Lag {
 }
 
 // monitorLag periodically measures how far the job is behind its logs, until ctx ends.
-func (r *run) monitorLag(ctx context.Context) {
+func (r *jobRunner) monitorLag(ctx context.Context) {
 	publish := func(all []wire.Lag) {
 		r.t.mu.Lock()
 		r.behind = all
@@ -70,7 +70,7 @@ func (r *run) monitorLag(ctx context.Context) {
 			publish(nil) // the next leader reports the lag
 		}
 	}()
-	var marks []endSample
+	var marks []endOffsetSample
 	var seen int64
 	var idle time.Duration
 	began := time.Now()
@@ -91,7 +91,7 @@ func (r *run) monitorLag(ctx context.Context) {
 		if !trains { // no worker reports new rows, so the cached description of the topic would get old
 			idle = stalledEvery
 			info = func(ctx context.Context, name string) (source.Info, error) {
-				return source.InfoOf(ctx, r.t.cfg.Source, &a, name)
+				return source.JobTopicInfo(ctx, r.t.cfg.Source, &a, name)
 			}
 		}
 		rows := source.TrainingBacklog(ctx, &a, cut, info)
@@ -105,7 +105,7 @@ func (r *run) monitorLag(ctx context.Context) {
 		for p := range ends {
 			ends[p] += rows[p]
 		}
-		if marks = append(marks, endSample{time.Now(), ends}); len(marks) > lagMarks {
+		if marks = append(marks, endOffsetSample{time.Now(), ends}); len(marks) > lagMarks {
 			marks = thinOlderSamples(marks)
 		}
 		lags := lagOf(marks, cut)
@@ -118,11 +118,11 @@ func (r *run) monitorLag(ctx context.Context) {
 
 // trainedCut returns the offsets up to which the job is trained, and whether it can train further. If its parameter server
 // does not answer, these are the offsets of the last snapshot.
-func (r *run) trainedCut(ctx context.Context, a *tidemill.Assignment) (cut tidemill.Cut, trains bool) {
+func (r *jobRunner) trainedCut(ctx context.Context, a *tidemill.Assignment) (cut tidemill.Cut, trains bool) {
 	st, err := r.homeShardCounts(ctx, a)
 	live, _ := r.t.Live(r.job)
 	if err == nil && st.Ready {
-		cut = live.Trained(a, &st)
+		cut = live.TrainedCut(a, &st)
 	}
 	switch {
 	case live == nil:
@@ -136,7 +136,7 @@ func (r *run) trainedCut(ctx context.Context, a *tidemill.Assignment) (cut tidem
 }
 
 // homeShardCounts returns the counts of the server that holds the job's home shard.
-func (r *run) homeShardCounts(ctx context.Context, a *tidemill.Assignment) (wire.Status, error) {
+func (r *jobRunner) homeShardCounts(ctx context.Context, a *tidemill.Assignment) (wire.Status, error) {
 	if len(a.Shards) == 0 {
 		return wire.Status{}, tidemill.ErrNotReady
 	}
@@ -150,21 +150,21 @@ func (r *run) homeShardCounts(ctx context.Context, a *tidemill.Assignment) (wire
 }
 
 // topicInfo returns the description of a topic that the job reads.
-func (r *run) topicInfo(ctx context.Context, name string) (source.Info, error) {
+func (r *jobRunner) topicInfo(ctx context.Context, name string) (source.Info, error) {
 	if name == r.spec.Stream.Topic {
-		info, _, err := r.cachedInfo(ctx)
+		info, _, err := r.cachedTopicInfo(ctx)
 		return info, err
 	}
 	r.t.mu.Lock()
 	a := r.asg
 	r.t.mu.Unlock()
-	return source.InfoOf(ctx, r.t.cfg.Source, &a, name)
+	return source.JobTopicInfo(ctx, r.t.cfg.Source, &a, name)
 }
 
 // thinOlderSamples removes every second sample from the older half. Dropping the oldest instead would stop the age of a stalled
 // job's rows from growing.
-func thinOlderSamples(marks []endSample) []endSample {
-	var out []endSample
+func thinOlderSamples(marks []endOffsetSample) []endOffsetSample {
+	var out []endOffsetSample
 	for i, m := range marks {
 		if i%2 == 0 || i >= len(marks)/2 {
 			out = append(out, m)

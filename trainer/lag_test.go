@@ -11,7 +11,7 @@ import (
 
 func TestLagOf(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
-	marks := []endSample{{at(0), tidemill.Cut{10, 5}}, {at(5), tidemill.Cut{20, 5}}, {at(10), tidemill.Cut{30, 5}}}
+	marks := []endOffsetSample{{at(0), tidemill.Cut{10, 5}}, {at(5), tidemill.Cut{20, 5}}, {at(10), tidemill.Cut{30, 5}}}
 	for _, c := range []struct {
 		cut  tidemill.Cut
 		want []wire.Lag

@@ -29,7 +29,7 @@ type leadershipTerm struct {
 	lease  *lease.Session
 	seen   map[string]lease.Entry // the newest record of each job
 	runs   sync.WaitGroup
-	ended  chan *run        // runs that have ended
+	ended  chan *jobRunner  // runs that have ended
 	reread chan lease.Entry // job records to process again
 }
 
@@ -44,7 +44,7 @@ const memberRefreshEvery = 15 * time.Second
 func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	l := &leadershipTerm{t: t, ctx: ctx, lease: s, seen: map[string]lease.Entry{}, ended: make(chan *run), reread: make(chan lease.Entry)}
+	l := &leadershipTerm{t: t, ctx: ctx, lease: s, seen: map[string]lease.Entry{}, ended: make(chan *jobRunner), reread: make(chan lease.Entry)}
 	t.log.Info("this trainer is now the leader", "epoch", s.Epoch())
 	// Discard the member list of an earlier term: the watch does not report members that have left since then.
 	t.members.clear()
@@ -100,11 +100,11 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 			} else {
 				changed = t.members.applyLeaseChange(e)
 			}
-			if caughtUp && changed && t.handsOver() {
+			if caughtUp && changed && t.shouldYieldLeadership() {
 				return
 			}
 			if caughtUp && (changed || time.Since(notified) > memberRefreshEvery) {
-				t.notifyMembers()
+				t.notifyMembersChanged()
 				notified = time.Now()
 			}
 		case e, ok := <-jobs:
@@ -128,8 +128,8 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 	}
 }
 
-// handsOver reports whether another trainer should lead, and logs why.
-func (t *Trainer) handsOver() bool {
+// shouldYieldLeadership reports whether another trainer should lead, and logs why.
+func (t *Trainer) shouldYieldLeadership() bool {
 	other, lacks := t.members.betterLeader(t.cfg.Member.ID)
 	if other != "" {
 		t.log.Warn("giving up leadership: this trainer is cut off from "+lacks+", and another one is not", "other", other)
@@ -185,13 +185,13 @@ func (l *leadershipTerm) handleRecordChange(e lease.Entry) {
 	delete(t.unsupported, a.Job)
 	t.mu.Unlock()
 	if err := jobrecord.CheckKnownFields(e.Value); err != nil && !tidemill.JobOver(a.State) {
-		t.leaveAlone(a.Job, err)
+		t.markJobUnsupported(a.Job, err)
 		return
 	}
 	reason := a.Reason
 	revived, err := jobrecord.RestoreDroppedFields(l.ctx, t.cfg.Records, t.cfg.Bucket, &a)
 	if unclear = err != nil && !retry.IsPermanent(err); unclear {
-		l.retryLeftover(e, &a)
+		l.retryUnfinishedWork(e, &a)
 		return
 	}
 	if err != nil {
@@ -202,7 +202,7 @@ func (l *leadershipTerm) handleRecordChange(e lease.Entry) {
 	}
 	left, err := unfinishedWorkOf(l.ctx, t.cfg.Bucket, &a)
 	if unclear = err != nil && !retry.IsPermanent(err); unclear {
-		l.retryLeftover(e, &a)
+		l.retryUnfinishedWork(e, &a)
 		return
 	}
 	if err != nil {
@@ -211,7 +211,7 @@ func (l *leadershipTerm) handleRecordChange(e lease.Entry) {
 	if tidemill.JobOver(a.State) && left == (unfinishedWork{}) {
 		return
 	}
-	r = newRun(t, a, e.Revision)
+	r = newJobRunner(t, a, e.Revision)
 	r.left = left
 	t.mu.Lock()
 	t.runs[a.Job] = r
@@ -228,8 +228,8 @@ func (l *leadershipTerm) handleRecordChange(e lease.Entry) {
 	})
 }
 
-// retryLeftover processes the record of an ended job again once the job's remaining work can be read from the store.
-func (l *leadershipTerm) retryLeftover(e lease.Entry, a *tidemill.Assignment) {
+// retryUnfinishedWork processes the record of an ended job again once the job's remaining work can be read from the store.
+func (l *leadershipTerm) retryUnfinishedWork(e lease.Entry, a *tidemill.Assignment) {
 	l.runs.Go(func() {
 		_ = retry.Do(l.ctx, l.t.log.With("job", a.Job), "determine the job's remaining work", func() error {
 			_, err := unfinishedWorkOf(l.ctx, l.t.cfg.Bucket, a)
@@ -249,7 +249,7 @@ func (l *leadershipTerm) requeue(e lease.Entry) {
 
 // removeEndedRun removes a run that has ended. If another process deposed the run or has written the job's record since, this
 // trainer takes the job over again, because it still holds the leader's lease.
-func (l *leadershipTerm) removeEndedRun(r *run) {
+func (l *leadershipTerm) removeEndedRun(r *jobRunner) {
 	r.unregister()
 	key := wire.JobPrefix + r.job
 	if r.unsupported {
@@ -276,8 +276,8 @@ func (l *leadershipTerm) removeEndedRun(r *run) {
 
 // confirmLeadership checks with the store that this trainer still held the leader's lease after the run had read its job's
 // record.
-func (r *run) confirmLeadership(ctx context.Context, s *lease.Session) bool {
-	err := s.Confirm(ctx)
+func (r *jobRunner) confirmLeadership(ctx context.Context, s *lease.Session) bool {
+	err := s.ConfirmHeld(ctx)
 	if err == nil {
 		return true
 	}
@@ -288,8 +288,8 @@ func (r *run) confirmLeadership(ctx context.Context, s *lease.Session) bool {
 	return false
 }
 
-// leaveAlone records that this release does not support a job. The job itself is not changed.
-func (t *Trainer) leaveAlone(job string, why error) {
+// markJobUnsupported records that this release does not support a job. The job itself is not changed.
+func (t *Trainer) markJobUnsupported(job string, why error) {
 	t.log.Error("this release does not support the job; it continues once a trainer of a newer release leads", "job", job, "err", why)
 	t.mu.Lock()
 	t.unsupported[job] = fmt.Sprintf("the leading trainer runs a release that does not support this job, and leaves it alone (%v): upgrade all nodes with role trainer, or stop the older ones", why)
@@ -299,5 +299,5 @@ func (t *Trainer) leaveAlone(job string, why error) {
 
 // logEvent logs an event of a job, and adds it to the job's stored history.
 func (t *Trainer) logEvent(ctx context.Context, job, kind, what string) {
-	jobrecord.Log(ctx, t.log, t.cfg.Bucket, job, kind, what)
+	jobrecord.LogAndAppendEvent(ctx, t.log, t.cfg.Bucket, job, kind, what)
 }

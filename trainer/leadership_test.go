@@ -50,7 +50,7 @@ func TestATermKnowsNobodyFromTheOneBefore(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			go tr.lead(ctx, s)
 			synctest.Wait()
-			p := tr.members.pool("", requirements{})
+			p := tr.members.eligibleFor("", requirements{})
 			if got := slices.Sorted(maps.Keys(p.workers)); !slices.Equal(got, want) || !slices.Equal(p.ps, want) {
 				t.Errorf("workers %v and parameter servers %v, want %v", got, p.ps, want)
 			}
@@ -149,10 +149,10 @@ func TestLeadWaitsForNoJob(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		if workers := tr.members.pool("", requirements{}).workers; len(workers) != 3000 {
+		if workers := tr.members.eligibleFor("", requirements{}).workers; len(workers) != 3000 {
 			t.Errorf("the leader knows of %d workers", len(workers))
 		}
-		r, err := tr.run("m")
+		r, err := tr.runnerOfJob("m")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -168,7 +168,7 @@ func TestLeadWaitsForNoJob(t *testing.T) {
 func TestRestEndsInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := New(Config{Logger: slog.New(slog.DiscardHandler)})
-		r := newRun(tr, tidemill.Assignment{Job: "m"}, 0)
+		r := newJobRunner(tr, tidemill.Assignment{Job: "m"}, 0)
 		tr.runs["m"] = r
 		for range cap(r.inbox) {
 			r.post(nil, core.Event{Kind: core.Due})
@@ -320,7 +320,7 @@ func TestPoolsAreShared(t *testing.T) {
 		must(t, err)
 		m.applyLeaseChange(lease.Entry{Key: wire.MemberPrefix + id, Value: value})
 	}
-	var last *pool
+	var last *eligibleMembers
 	for _, c := range []struct {
 		what   string
 		change func()
@@ -333,11 +333,11 @@ func TestPoolsAreShared(t *testing.T) {
 		{"one goes", func() { m.applyLeaseChange(lease.Entry{Key: wire.MemberPrefix + "b", Deleted: true}) }, false, nil},
 	} {
 		c.change()
-		p := m.pool("leader", requirements{})
+		p := m.eligibleFor("leader", requirements{})
 		if workers := slices.Sorted(maps.Keys(p.workers)); (p == last) != c.same || !slices.Equal(workers, c.want) || !slices.Equal(p.ps, c.want) {
 			t.Errorf("%s: workers %v, servers %v, the same pool: %v", c.what, workers, p.ps, p == last)
 		}
-		if gpus := m.pool("leader", requirements{gpus: true, only: true}); len(gpus.workers) > 0 {
+		if gpus := m.eligibleFor("leader", requirements{gpus: true, only: true}); len(gpus.workers) > 0 {
 			t.Errorf("%s: a job that needs GPUs gets %v", c.what, gpus.workers)
 		}
 		last = p
@@ -384,7 +384,7 @@ func TestOlderMembersGetNoJobOfANewerEdition(t *testing.T) {
 		m.applyLeaseChange(lease.Entry{Key: wire.MemberPrefix + id, Value: value})
 	}
 	for rules, want := range map[int][]string{tidemill.RulesTrees: {"new", "old"}, tidemill.RulesLanes: {"new"}} {
-		p := m.pool("leader", requirementsOf(&tidemill.Spec{Rules: rules}))
+		p := m.eligibleFor("leader", requirementsOf(&tidemill.Spec{Rules: rules}))
 		if workers := slices.Sorted(maps.Keys(p.workers)); !slices.Equal(workers, want) || !slices.Equal(p.ps, want) {
 			t.Errorf("rules %d: workers %v and servers %v, want %v", rules, workers, p.ps, want)
 		}

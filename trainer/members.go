@@ -28,7 +28,7 @@ type members struct {
 	rules map[string]int          // the newest edition of the learning rules that each member supports, by ID; guarded by mu
 	// each member's newest lease, by ID; changes of its memory figures do not count as member changes; guarded by mu
 	leases map[string]wire.Lease
-	pools  map[requirements]*pool // cache of the computed pools, cleared when the member list changes; guarded by mu
+	pools  map[requirements]*eligibleMembers // cache of the computed pools, cleared when the member list changes; guarded by mu
 }
 
 // clear removes all members.
@@ -85,9 +85,9 @@ func (m *members) get(id string) (tidemill.Member, bool) {
 	return s.Member, ok
 }
 
-// readThin reports whether every member that loads versions can read thin versions, which share table files with their
+// allCanReadThinVersions reports whether every member that loads versions can read thin versions, which share table files with their
 // predecessors.
-func (m *members) readThin() bool {
+func (m *members) allCanReadThinVersions() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, l := range m.leases {
@@ -98,9 +98,9 @@ func (m *members) readThin() bool {
 	return true
 }
 
-// memoryFor returns the bytes that a parameter server has available for a job's tables, and whether it reports its
+// availableTableMemory returns the bytes that a parameter server has available for a job's tables, and whether it reports its
 // memory.
-func (m *members) memoryFor(id, job string) (int64, bool) {
+func (m *members) availableTableMemory(id, job string) (int64, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := m.leases[id].Room
@@ -110,9 +110,9 @@ func (m *members) memoryFor(id, job string) (int64, bool) {
 	return r.Free + r.Tables[job], true
 }
 
-// pool lists the members that may own a job's partitions and shards. Jobs that require the same capabilities share one
+// eligibleMembers lists the members that may own a job's partitions and shards. Jobs that require the same capabilities share one
 // pool, so it must not be modified.
-type pool struct {
+type eligibleMembers struct {
 	workers  map[string]int // number of slots, by worker ID
 	ps       []string       // IDs of the parameter servers, sorted
 	profiles map[string][]string
@@ -120,14 +120,14 @@ type pool struct {
 	links    []core.Link // pairs of members that cannot reach each other, and so caused members to be excluded from the pool
 }
 
-// pool returns the members that can work for leader on a job with need n. The result is the same pointer until the members change.
-func (m *members) pool(leader string, n requirements) *pool {
+// eligibleFor returns the members that can work for leader on a job with need n. The result is the same pointer until the members change.
+func (m *members) eligibleFor(leader string, n requirements) *eligibleMembers {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if p := m.pools[n]; p != nil {
 		return p
 	}
-	p := &pool{workers: map[string]int{}, profiles: map[string][]string{}, leaving: map[string]bool{}}
+	p := &eligibleMembers{workers: map[string]int{}, profiles: map[string][]string{}, leaving: map[string]bool{}}
 	for id, s := range m.all {
 		p.profiles[id] = s.Profiles
 		if s.Leaving {
@@ -148,7 +148,7 @@ func (m *members) pool(leader string, n requirements) *pool {
 	p.ps, p.profiles = capableMembers(n, p.workers, p.ps, p.profiles)
 	p.workers, p.ps, p.links = core.Within(leader, p.workers, p.ps, m.unreachablePeers())
 	if m.pools == nil {
-		m.pools = map[requirements]*pool{}
+		m.pools = map[requirements]*eligibleMembers{}
 	}
 	m.pools[n] = p
 	return p
@@ -175,20 +175,20 @@ func (m *members) unreachablePeers() core.Unreached {
 func (m *members) betterLeader(leader string) (other, lacks string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if lacks = m.cutOff(leader); lacks == "" {
+	if lacks = m.unreachableService(leader); lacks == "" {
 		return "", ""
 	}
 	for id, s := range m.all {
-		if s.MayTakeOver() && m.cutOff(id) == "" {
+		if s.MayTakeOver() && m.unreachableService(id) == "" {
 			return id, lacks
 		}
 	}
 	return "", ""
 }
 
-// cutOff describes the service that a trainer cannot reach and without which it can lead no job: the object store, or
+// unreachableService describes the service that a trainer cannot reach and without which it can lead no job: the object store, or
 // all remaining members of a role. It returns "" if there is none. The caller holds mu.
-func (m *members) cutOff(trainer string) string {
+func (m *members) unreachableService(trainer string) string {
 	own := m.all[trainer].Unreached
 	if slices.Contains(own, wire.StoreNode) {
 		return "the object store"
@@ -211,8 +211,8 @@ func (m *members) cutOff(trainer string) string {
 	return ""
 }
 
-// servers returns the addresses of the parameter servers, by member id.
-func (m *members) servers() map[string]string {
+// psAddresses returns the addresses of the parameter servers, by member id.
+func (m *members) psAddresses() map[string]string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	out := map[string]string{}

@@ -2,9 +2,9 @@ package trainer
 
 import "slices"
 
-// reportMissing records, in the job's status and the log, for which role the job has no eligible member and which nodes
+// reportMissingMembers records, in the job's status and the log, for which role the job has no eligible member and which nodes
 // cannot reach each other. If no role is lacking, it reports the given string as the reason why the job is waiting.
-func (r *run) reportMissing(p *pool, waits string) {
+func (r *jobRunner) reportMissingMembers(p *eligibleMembers, waits string) {
 	switch {
 	case len(p.workers) == 0:
 		waits = "a node with role worker that can train it"

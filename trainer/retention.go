@@ -16,8 +16,8 @@ import (
 // This file manages the logs that the job reads, and their retention. Versions are evaluated on the job's own topic.
 // Rows of other topics are only trained on.
 
-// topicParts returns how many partitions of its topic the job reads.
-func (r *run) topicParts() int {
+// topicPartitionCount returns how many partitions of its topic the job reads.
+func (r *jobRunner) topicPartitionCount() int {
 	r.t.mu.Lock()
 	defer r.t.mu.Unlock()
 	n := max(len(r.asg.Cut), len(r.asg.Origins))
@@ -25,8 +25,8 @@ func (r *run) topicParts() int {
 	return max(len(make(tidemill.Cut, n).OfTopic(topic, topic, r.asg.Origins)), 1)
 }
 
-// ofTopic converts a cut of the job to one that is indexed by the partitions of its topic.
-func (r *run) ofTopic(cut tidemill.Cut, origins []tidemill.Origin) tidemill.Cut {
+// toTopicCut converts a cut of the job to one that is indexed by the partitions of its topic.
+func (r *jobRunner) toTopicCut(cut tidemill.Cut, origins []tidemill.Origin) tidemill.Cut {
 	return cut.OfTopic(r.spec.Stream.Topic, r.spec.Stream.Topic, origins)
 }
 
@@ -51,7 +51,7 @@ func (o *versionMaker) updateRetention(ctx context.Context) {
 	all := o.all.Clone()
 	o.r.dead.lowerCutToPending(all)
 	for topic := range o.r.topics() {
-		cut := all.OfTopic(topic, own, o.r.origins())
+		cut := all.OfTopic(topic, own, o.r.partitionOrigins())
 		if topic == own {
 			lowerCut(cut, o.needed)
 			for _, u := range o.unseen {
@@ -99,21 +99,21 @@ func lowerCut(cut, least tidemill.Cut) {
 
 // releaseRetention tells the streams how far the job has trained, and then that it needs no more rows. A stream remembers the
 // last cut that a job reported, and deletes only rows below that cut when space is short.
-func (r *run) releaseRetention(ctx context.Context) {
+func (r *jobRunner) releaseRetention(ctx context.Context) {
 	_, last, err := snapshot.LatestRecordNumber(ctx, r.chain)
 	if err != nil || last != nil && last.Lineage != r.line {
 		last = nil // without the last snapshot's cut, the stream just keeps more rows
 	}
 	for topic := range r.topics() {
-		if err := r.releaseTopic(ctx, topic, last); err != nil && ctx.Err() == nil {
+		if err := r.releaseTopicRetention(ctx, topic, last); err != nil && ctx.Err() == nil {
 			r.log.Warn("cannot release the job's retention hold on the topic", "topic", topic, "err", err)
 		}
 	}
 }
 
-// releaseTopic does the work of run.releaseRetention for one topic. last is the job's last snapshot, or nil.
-func (r *run) releaseTopic(ctx context.Context, topic string, last *snapshot.Manifest) error {
-	t, err := source.OpenLog(ctx, r.t.cfg.Source, &r.spec.Stream, topic)
+// releaseTopicRetention does the work of run.releaseRetention for one topic. last is the job's last snapshot, or nil.
+func (r *jobRunner) releaseTopicRetention(ctx context.Context, topic string, last *snapshot.Manifest) error {
+	t, err := source.OpenJobTopic(ctx, r.t.cfg.Source, &r.spec.Stream, topic)
 	if err != nil {
 		return err
 	}
@@ -131,8 +131,8 @@ func (r *run) releaseTopic(ctx context.Context, topic string, last *snapshot.Man
 	return source.Release(ctx, t, r.job, identity, last.Cut.OfTopic(topic, own, last.Origins))
 }
 
-func (r *run) retainRows(ctx context.Context, topic string, cut tidemill.Cut) error {
-	t, err := source.OpenLog(ctx, r.t.cfg.Source, &r.spec.Stream, topic)
+func (r *jobRunner) retainRows(ctx context.Context, topic string, cut tidemill.Cut) error {
+	t, err := source.OpenJobTopic(ctx, r.t.cfg.Source, &r.spec.Stream, topic)
 	if err != nil {
 		return err
 	}
@@ -141,9 +141,9 @@ func (r *run) retainRows(ctx context.Context, topic string, cut tidemill.Cut) er
 }
 
 // topics returns the topics that the job reads.
-func (r *run) topics() map[string]bool {
+func (r *jobRunner) topics() map[string]bool {
 	out := map[string]bool{r.spec.Stream.Topic: true}
-	for _, o := range r.origins() {
+	for _, o := range r.partitionOrigins() {
 		if o.Topic != "" {
 			out[o.Topic] = true
 		}
@@ -151,16 +151,16 @@ func (r *run) topics() map[string]bool {
 	return out
 }
 
-// origins returns Assignment.Origins as last written. It must not be changed.
-func (r *run) origins() []tidemill.Origin {
+// partitionOrigins returns Assignment.Origins as last written. It must not be changed.
+func (r *jobRunner) partitionOrigins() []tidemill.Origin {
 	r.t.mu.Lock()
 	defer r.t.mu.Unlock()
 	return r.asg.Origins
 }
 
-// watchTopic adds the topic's new partitions to the job, until ctx ends. A bounded job reads only the partitions that
+// watchForNewPartitions adds the topic's new partitions to the job, until ctx ends. A bounded job reads only the partitions that
 // existed at submit.
-func (r *run) watchTopic(ctx context.Context) {
+func (r *jobRunner) watchForNewPartitions(ctx context.Context) {
 	if r.spec.Train.End != nil {
 		return
 	}
@@ -183,18 +183,18 @@ func (r *run) watchTopic(ctx context.Context) {
 			r.log.Info("partitions were added to the topic", "topic", r.spec.Stream.Topic, "partitions", len(origins))
 			r.post(ctx.Done(), core.Event{Kind: core.Grow, Origins: origins})
 		}
-		wait = growthEvery(r.topicParts())
+		wait = partitionPollInterval(r.topicPartitionCount())
 	}
 }
 
-// growthEvery returns how often a topic is asked for new partitions. The request costs a little for each partition.
-func growthEvery(partitions int) time.Duration {
+// partitionPollInterval returns how often a topic is asked for new partitions. The request costs a little for each partition.
+func partitionPollInterval(partitions int) time.Duration {
 	return max(time.Second, time.Duration(partitions)*50*time.Millisecond)
 }
 
-// findAddedPartitions returns the partitions of the topic that the job does not read yet. seen is as for cachedInfo.
-func (r *run) findAddedPartitions(ctx context.Context) (origins []tidemill.Origin, seen int64, err error) {
-	info, seen, err := r.cachedInfo(ctx)
+// findAddedPartitions returns the partitions of the topic that the job does not read yet. seen is as for cachedTopicInfo.
+func (r *jobRunner) findAddedPartitions(ctx context.Context) (origins []tidemill.Origin, seen int64, err error) {
+	info, seen, err := r.cachedTopicInfo(ctx)
 	if err != nil {
 		return nil, seen, err
 	}
@@ -204,11 +204,11 @@ func (r *run) findAddedPartitions(ctx context.Context) (origins []tidemill.Origi
 	if info.Identity != identity {
 		return nil, seen, fmt.Errorf("topic %q was deleted and created again: %w", info.Name, tidemill.ErrInvalid)
 	}
-	return r.newPartitions(info, r.topicParts()), seen, nil
+	return r.newPartitions(info, r.topicPartitionCount()), seen, nil
 }
 
 // newPartitions returns the partitions of the job's topic that are not known yet, given the number of known ones.
-func (r *run) newPartitions(info source.Info, known int) (out []tidemill.Origin) {
+func (r *jobRunner) newPartitions(info source.Info, known int) (out []tidemill.Origin) {
 	for p := known; p < info.Partitions; p++ {
 		out = append(out, tidemill.Origin{Topic: r.spec.Stream.Topic, Partition: p, First: info.First[p]})
 	}

@@ -27,10 +27,10 @@ type timedShardRate struct {
 }
 
 // monitorShardLoad periodically samples the load of all shards and reports it to the core, until ctx ends.
-func (r *run) monitorShardLoad(ctx context.Context) {
+func (r *jobRunner) monitorShardLoad(ctx context.Context) {
 	var tables tableGrowthMonitor
-	r.countNotices(nil) // publish zeros, so that the metric series exist from the start
-	defer r.countNotices(nil)
+	r.updateNoticeMetrics(nil) // publish zeros, so that the metric series exist from the start
+	defer r.updateNoticeMetrics(nil)
 	for ctx.Err() == nil {
 		seen, idle := r.activity.count(), loadEvery
 		r.t.mu.Lock()
@@ -39,9 +39,9 @@ func (r *run) monitorShardLoad(ctx context.Context) {
 		if a.State == tidemill.JobRunning && len(a.Shards) > 0 {
 			now := r.sampleLoad(ctx, &a)
 			known := now.rates(last)
-			r.noticeGrowth(&tables, now)
-			now.notices = append(now.notices, r.gapNotices()...)
-			r.countNotices(now.notices)
+			r.addTableGrowthNotice(&tables, now)
+			now.notices = append(now.notices, r.liveUpdateGapNotices()...)
+			r.updateNoticeMetrics(now.notices)
 			if now.idle() {
 				idle = idleEvery
 			}
@@ -60,8 +60,8 @@ func (r *run) monitorShardLoad(ctx context.Context) {
 	}
 }
 
-// countNotices reports the notices of a sample to the metrics.
-func (r *run) countNotices(notices []wire.Notice) {
+// updateNoticeMetrics reports the notices of a sample to the metrics.
+func (r *jobRunner) updateNoticeMetrics(notices []wire.Notice) {
 	for _, kind := range []string{wire.NoticeMemory, wire.NoticeGap} {
 		n := 0
 		if slices.ContainsFunc(notices, func(n wire.Notice) bool { return n.Kind == kind }) {
@@ -80,7 +80,7 @@ func (s *loadSample) idle() bool {
 
 // sampleLoad fetches the shard counters of every parameter server once. It omits servers that do not respond within
 // loadEvery.
-func (r *run) sampleLoad(ctx context.Context, a *tidemill.Assignment) *loadSample {
+func (r *jobRunner) sampleLoad(ctx context.Context, a *tidemill.Assignment) *loadSample {
 	ctx, cancel := context.WithTimeout(ctx, loadEvery)
 	defer cancel()
 	s := &loadSample{generation: a.Generation, routes: a.Routes(), shards: make([]timedShardRate, len(a.Shards))}

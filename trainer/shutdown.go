@@ -10,10 +10,10 @@ import (
 // work, so that the next leader resumes where this one stopped. It returns when the snapshots are committed or cannot
 // be, or when ctx ends. The caller then ends Run. Rest does nothing if this trainer does not lead.
 func (t *Trainer) Rest(ctx context.Context) {
-	for _, r := range t.snapshotRuns() {
+	for _, r := range t.listJobRunners() {
 		r.post(ctx.Done(), core.Event{Kind: core.Rest})
 	}
-	for _, r := range t.snapshotRuns() {
+	for _, r := range t.listJobRunners() {
 		select {
 		case <-r.rested:
 		case <-r.done:

@@ -33,7 +33,7 @@ func (s *stallDetector) update(w core.Wait, now time.Time) string {
 
 // reportStall stores the description of a stall in the job's status, and logs when a stall begins and ends. "" means that
 // the job is not stalled.
-func (r *run) reportStall(what string) {
+func (r *jobRunner) reportStall(what string) {
 	r.t.mu.Lock()
 	was := r.overdue
 	r.overdue = what

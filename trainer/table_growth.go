@@ -57,14 +57,14 @@ func (g *tableGrowthMonitor) recordSizes(tables []snapshot.TableLayout, shards [
 // of the parameter servers' memory.
 func availableMemory() int64 {
 	limit := debug.SetMemoryLimit(-1)
-	if free, known := ram.Free(); known {
+	if free, known := ram.AvailableBytes(); known {
 		return min(limit, free)
 	}
 	return limit
 }
 
-// noticeGrowth adds g's notice about growing tables, if there is one, to a new sample, and logs it.
-func (r *run) noticeGrowth(g *tableGrowthMonitor, s *loadSample) {
+// addTableGrowthNotice adds g's notice about growing tables, if there is one, to a new sample, and logs it.
+func (r *jobRunner) addTableGrowthNotice(g *tableGrowthMonitor, s *loadSample) {
 	what := g.recordSizes(r.model.Load().Layout.Tables, s.shards, availableMemory(), time.Now())
 	if what != "" {
 		s.notices = []wire.Notice{{Kind: wire.NoticeMemory, What: what}}

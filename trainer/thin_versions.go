@@ -20,13 +20,13 @@ import (
 // its predecessor, if all members can read that format.
 func (o *versionMaker) versionFiles(ctx context.Context, m *snapshot.Manifest) (files *snapshot.VersionFiles, err error) {
 	b := o.r.t.cfg.Bucket
-	thin := edition.ThinVersions.In(o.r.spec.Rules) && m.ChangedBytes(0) >= snapshot.LargeTables && o.r.t.members.readThin()
+	thin := edition.ThinVersions.In(o.r.spec.Rules) && m.ChangedBytes(0) >= snapshot.LargeTables && o.r.t.members.allCanReadThinVersions()
 	if !thin {
-		o.keepLast(nil)
+		o.setLayerBaseVersion(nil)
 	} else if o.last != nil {
 		if err := retry.Read(ctx, o.log, "check a version's layers", func() error { return o.checkLayers(ctx) }); err != nil && ctx.Err() == nil {
 			o.log.Error("a file that versions share is damaged; the next version is written whole", "version", o.last.Version.Number, "err", err)
-			o.keepLast(nil)
+			o.setLayerBaseVersion(nil)
 		}
 	}
 	err = retry.Read(ctx, o.log, "read a snapshot", func() (err error) {
@@ -42,15 +42,15 @@ func (o *versionMaker) versionFiles(ctx context.Context, m *snapshot.Manifest) (
 		if thin {
 			files, err = snapshot.ExportThin(ctx, b, m, o.last)
 		} else {
-			files, err = snapshot.Export(ctx, b, m)
+			files, err = snapshot.ExportVersion(ctx, b, m)
 		}
 		return err
 	})
 	return files, err
 }
 
-// keepLast sets the version whose table files (layers) the next version shares. The argument may be nil.
-func (o *versionMaker) keepLast(files *snapshot.VersionFiles) {
+// setLayerBaseVersion sets the version whose table files (layers) the next version shares. The argument may be nil.
+func (o *versionMaker) setLayerBaseVersion(files *snapshot.VersionFiles) {
 	number := int64(0)
 	o.last = nil
 	if files != nil && files.Thin {
@@ -68,10 +68,10 @@ func (o *versionMaker) recordNewestVersion(ctx context.Context, files *snapshot.
 		return err
 	})
 	if err != nil {
-		o.keepLast(nil)
+		o.setLayerBaseVersion(nil)
 		return
 	}
-	o.keepLast(files)
+	o.setLayerBaseVersion(files)
 	o.cost = versionCost{size: m.Weights(), written: m.UnsharedBytes(), thin: files.Thin && o.r.spec.Optimizer.Average == nil}
 	if o.cost.size >= snapshot.LargeTables {
 		o.r.cleaner.large.Store(true)

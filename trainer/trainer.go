@@ -51,10 +51,10 @@ type Config struct {
 	Isolator engine.IsolatedCompiler
 	// Tables caches the table files that successive versions of a large model share, so that the other roles of the
 	// process can use the same copy. It may be nil.
-	Tables *snapshot.Cache
+	Tables *snapshot.TableCache
 	// Sequenced caches the rows that sequencers read, for a worker in this process and for the grants to others. It may
 	// be nil.
-	Sequenced *merged.Caches
+	Sequenced *merged.RowCaches
 	// ReplayClasses makes a job train its dead letters whose label is now in label.Classes. If it is nil, these rows
 	// stay dead letters.
 	ReplayClasses func(ctx context.Context, job string, label tidemill.LabelSpec) error
@@ -94,14 +94,14 @@ type Trainer struct {
 
 	mu              sync.Mutex
 	leading         bool
-	runs            map[string]*run
-	known           map[string]uint64       // the newest revision of each job's record that lead has processed
-	jobsLoaded      bool                    // lead has processed all job records that existed when it began
-	states          map[string]string       // each job's state according to its record, while this trainer leads
-	unsupported     map[string]string       // jobs that this release does not support, with the reason
-	leftoverUnknown map[string]bool         // ended jobs whose remaining work could not be read from the store yet
-	links           map[string][]*localLink // workers' links, by member ID
-	changed         chan struct{}           // closed and replaced whenever leadership or the state of a job changes
+	runs            map[string]*jobRunner
+	known           map[string]uint64             // the newest revision of each job's record that lead has processed
+	jobsLoaded      bool                          // lead has processed all job records that existed when it began
+	states          map[string]string             // each job's state according to its record, while this trainer leads
+	unsupported     map[string]string             // jobs that this release does not support, with the reason
+	leftoverUnknown map[string]bool               // ended jobs whose remaining work could not be read from the store yet
+	links           map[string][]*localWorkerLink // workers' links, by member ID
+	changed         chan struct{}                 // closed and replaced whenever leadership or the state of a job changes
 
 	lease  *lease.Session          // the leader's lease, while this trainer holds it
 	coming map[string]tidemill.Cut // models that may still get versions, each with a lower bound on their cuts (wire.Leader)
@@ -112,8 +112,8 @@ func New(cfg Config) *Trainer {
 	return &Trainer{
 		cfg: cfg, log: cfg.Logger, members: &members{log: cfg.Logger, speaks: cfg.Protocols, all: map[string]wire.Session{}},
 		collections: newCollectionLimiter(),
-		runs:        map[string]*run{}, known: map[string]uint64{}, leftoverUnknown: map[string]bool{}, unsupported: map[string]string{}, states: map[string]string{},
-		links: map[string][]*localLink{}, changed: make(chan struct{}), coming: map[string]tidemill.Cut{},
+		runs:        map[string]*jobRunner{}, known: map[string]uint64{}, leftoverUnknown: map[string]bool{}, unsupported: map[string]string{}, states: map[string]string{},
+		links: map[string][]*localWorkerLink{}, changed: make(chan struct{}), coming: map[string]tidemill.Cut{},
 	}
 }
 
@@ -166,7 +166,7 @@ func (t *Trainer) Run(ctx context.Context) error {
 			}
 			return nil
 		})
-		t.dropLease(ctx)
+		t.deleteLeaderLease(ctx)
 		switch {
 		case errors.Is(err, errCannotLead): // back off, so that another trainer can take the lease
 			failures++
@@ -182,8 +182,8 @@ func (t *Trainer) Run(ctx context.Context) error {
 	return nil
 }
 
-// dropLease deletes this trainer's leader lease if its release has failed. A long lease would otherwise leave the cluster without a leader.
-func (t *Trainer) dropLease(ctx context.Context) {
+// deleteLeaderLease deletes this trainer's leader lease if its release has failed. A long lease would otherwise leave the cluster without a leader.
+func (t *Trainer) deleteLeaderLease(ctx context.Context) {
 	if ctx.Err() != nil {
 		return // the node deletes the lease before its next session
 	}
@@ -201,9 +201,9 @@ func (t *Trainer) dropLease(ctx context.Context) {
 // that the jobs need.
 var errCannotLead = errors.New("this trainer cannot lead")
 
-// notifyMembers makes every run re-read the member list. It does not block.
-func (t *Trainer) notifyMembers() {
-	for _, r := range t.snapshotRuns() {
+// notifyMembersChanged makes every run re-read the member list. It does not block.
+func (t *Trainer) notifyMembersChanged() {
+	for _, r := range t.listJobRunners() {
 		wake(r.membersChanged)
 	}
 }
@@ -216,7 +216,7 @@ func wake(c chan<- struct{}) {
 	}
 }
 
-func (t *Trainer) snapshotRuns() []*run {
+func (t *Trainer) listJobRunners() []*jobRunner {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Collect(maps.Values(t.runs))
@@ -241,8 +241,8 @@ func (t *Trainer) signal() {
 	t.changed = make(chan struct{})
 }
 
-// run returns the run of a job while this trainer leads.
-func (t *Trainer) run(job string) (*run, error) {
+// runnerOfJob returns the run of a job while this trainer leads.
+func (t *Trainer) runnerOfJob(job string) (*jobRunner, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.leading {
@@ -260,7 +260,7 @@ func (t *Trainer) Servers() map[string]string {
 	if !t.Leads() {
 		return nil
 	}
-	return t.members.servers()
+	return t.members.psAddresses()
 }
 
 // States returns the state of each job while this trainer leads, and nil while it does not.

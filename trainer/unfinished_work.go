@@ -53,7 +53,7 @@ func isFullyJudged(ctx context.Context, b *blob.Bucket, model string, last *snap
 	}
 	// Versions are made in snapshot order, but imports and copies may follow the lineage's last one.
 	for _, n := range slices.Backward(numbers[max(0, len(numbers)-mostRecovered):]) {
-		v, err := registry.ReadVersionRecord(ctx, b, model, n)
+		v, err := registry.ReadVersionMetadata(ctx, b, model, n)
 		if err != nil {
 			return false, err
 		}

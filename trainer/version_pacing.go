@@ -45,8 +45,8 @@ func (c versionCost) nextPause(changed int64) time.Duration {
 	return toWrite(c.size)
 }
 
-// due returns the time at which a snapshot becomes a version, unless a later one replaces it or the job ends first.
-func (o *versionMaker) due(m *snapshot.Manifest) time.Time {
+// versionDueTime returns the time at which a snapshot becomes a version, unless a later one replaces it or the job ends first.
+func (o *versionMaker) versionDueTime(m *snapshot.Manifest) time.Time {
 	if every := o.r.spec.Gate.Every; every > 0 {
 		return o.made.Add(every)
 	}
@@ -85,18 +85,18 @@ const (
 	fewRows       = 20_000
 )
 
-// putsOff reports whether a job skips a periodic snapshot, because its state is large and few rows were trained since
+// shouldSkipSnapshot reports whether a job skips a periodic snapshot, because its state is large and few rows were trained since
 // the last one. It applies only to jobs with the default snapshot interval and edition 3 or later of the learning
 // rules.
-func putsOff(s *tidemill.Spec, stateBytes, rows int64, since time.Duration) bool {
+func shouldSkipSnapshot(s *tidemill.Spec, stateBytes, rows int64, since time.Duration) bool {
 	every := s.Train.Snapshot.Time
 	return edition.PacedSnapshots.In(s.Rules) && every == tidemill.DefaultSnapshotTime && stateBytes >= largeState && rows < fewRows && since+every/2 < longestPutOff
 }
 
-// putsOffSnapshot reports whether the job should skip the periodic snapshot that is due now; see putsOff.
-func (r *run) putsOffSnapshot() bool {
+// shouldSkipDueSnapshot reports whether the job should skip the periodic snapshot that is due now; see shouldSkipSnapshot.
+func (r *jobRunner) shouldSkipDueSnapshot() bool {
 	r.t.mu.Lock()
 	size, last := r.size, r.summary
 	r.t.mu.Unlock()
-	return last != nil && putsOff(&r.spec, size.bytes, r.core.RowsSinceCut(), time.Since(last.Created))
+	return last != nil && shouldSkipSnapshot(&r.spec, size.bytes, r.core.RowsSinceCut(), time.Since(last.Created))
 }

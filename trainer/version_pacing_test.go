@@ -38,7 +38,7 @@ func TestVersionsArePacedByTheirSize(t *testing.T) {
 func TestTheQueueOfSnapshotsIsBounded(t *testing.T) {
 	for _, gate := range []tidemill.GateSpec{{Mode: tidemill.GateOff}, {Mode: tidemill.GateOn, Prove: tidemill.ProveLine}} {
 		first := &snapshot.Manifest{Created: time.Now()}
-		o := &versionMaker{r: &run{spec: tidemill.Spec{Gate: gate}}, queue: []*snapshot.Manifest{first, {Created: first.Created.Add(time.Second)}}}
+		o := &versionMaker{r: &jobRunner{spec: tidemill.Spec{Gate: gate}}, queue: []*snapshot.Manifest{first, {Created: first.Created.Add(time.Second)}}}
 		if o.shouldSkip(first) {
 			t.Errorf("%+v: a snapshot is left out after a second", gate)
 		}
@@ -66,15 +66,15 @@ func TestSnapshotsOfLargeQuietJobsArePutOff(t *testing.T) {
 		return s
 	}
 	usual := spec(tidemill.RulesLanes, tidemill.DefaultSnapshotTime)
-	if !putsOff(usual, largeState, 10_000, 50*time.Second) {
+	if !shouldSkipSnapshot(usual, largeState, 10_000, 50*time.Second) {
 		t.Error("a snapshot of few changes is not put off")
 	}
 	for name, put := range map[string]bool{
-		"a small state":     putsOff(usual, largeState-1, 10, 10*time.Second),
-		"many rows":         putsOff(usual, largeState, fewRows, 10*time.Second),
-		"almost a minute":   putsOff(usual, largeState, 10, 59*time.Second),
-		"a stated interval": putsOff(spec(tidemill.RulesLanes, 5*time.Second), largeState, 10, 5*time.Second),
-		"edition 2":         putsOff(spec(tidemill.RulesTrees, tidemill.DefaultSnapshotTime), largeState, 10, 10*time.Second),
+		"a small state":     shouldSkipSnapshot(usual, largeState-1, 10, 10*time.Second),
+		"many rows":         shouldSkipSnapshot(usual, largeState, fewRows, 10*time.Second),
+		"almost a minute":   shouldSkipSnapshot(usual, largeState, 10, 59*time.Second),
+		"a stated interval": shouldSkipSnapshot(spec(tidemill.RulesLanes, 5*time.Second), largeState, 10, 5*time.Second),
+		"edition 2":         shouldSkipSnapshot(spec(tidemill.RulesTrees, tidemill.DefaultSnapshotTime), largeState, 10, 10*time.Second),
 	} {
 		if put {
 			t.Errorf("a snapshot is put off with %s", name)
@@ -83,7 +83,7 @@ func TestSnapshotsOfLargeQuietJobsArePutOff(t *testing.T) {
 }
 
 func TestAJobWaitsForServersWithRoom(t *testing.T) {
-	size, owners := stateSize{bytes: 3000 << 20, servers: 3}, []tidemill.Owner{{Member: "a"}, {Member: "b"}, {Member: "c"}}
+	size, owners := snapshotTableSizes{bytes: 3000 << 20, servers: 3}, []tidemill.Owner{{Member: "a"}, {Member: "b"}, {Member: "c"}}
 	rooms := map[string]int64{"a": 1600 << 20, "b": 1400 << 20, "c": 1 << 20, "d": 1 << 20}
 	room := func(id string) (int64, bool) { return rooms[id], rooms[id] > 0 }
 	for _, c := range []struct {
@@ -112,11 +112,11 @@ func TestThinVersionsWaitForOlderReaders(t *testing.T) {
 	}
 	join("new", "serving", snapshot.ThinFormat)
 	join("worker", "worker", 0)
-	before := m.readThin()
+	before := m.allCanReadThinVersions()
 	join("old", "serving", 0)
-	during := m.readThin()
+	during := m.allCanReadThinVersions()
 	m.applyLeaseChange(lease.Entry{Key: wire.MemberPrefix + "old", Deleted: true})
-	if !before || during || !m.readThin() {
-		t.Errorf("thin versions before, with and after an older replica: %v, %v, %v", before, during, m.readThin())
+	if !before || during || !m.allCanReadThinVersions() {
+		t.Errorf("thin versions before, with and after an older replica: %v, %v, %v", before, during, m.allCanReadThinVersions())
 	}
 }

@@ -16,9 +16,9 @@ func (o *versionMaker) chooseProbes(ctx context.Context, cut tidemill.Cut) error
 		return nil
 	}
 	err := retry.Read(ctx, o.log, "read the probe rows", func() (err error) {
-		o.probes, err = predict.FirstRows(ctx, o.r.t.cfg.Source, o.r.model.Load(), o.r.startCut(), cut)
+		o.probes, err = predict.SampleProbeRows(ctx, o.r.t.cfg.Source, o.r.model.Load(), o.r.startCut(), cut)
 		if err == nil && o.probes == nil { // a warm start has trained no rows of its own yet
-			o.probes, err = predict.FirstRows(ctx, o.r.t.cfg.Source, o.r.model.Load(), make(tidemill.Cut, len(cut)), cut)
+			o.probes, err = predict.SampleProbeRows(ctx, o.r.t.cfg.Source, o.r.model.Load(), make(tidemill.Cut, len(cut)), cut)
 		}
 		return err
 	})

@@ -9,18 +9,18 @@ import (
 )
 
 // markUndecodable marks as bad rows those records in the batch's range that the stream could not decode.
-func (b *batcher) markUndecodable(pieces []tidemill.Batch) {
+func (b *batchProcessor) markUndecodable(pieces []tidemill.Batch) {
 	from := len(b.bad)
 	for _, p := range pieces {
 		for _, r := range p.Bad {
 			b.bad = append(b.bad, snapshot.BadRow{Partition: b.o.source, Offset: r.Offset, Cause: cmp.Or(r.Cause, tidemill.BadDecode), Reason: r.Reason})
 		}
 	}
-	b.reportBad(b.bad[from:])
+	b.reportBadRows(b.bad[from:])
 }
 
 // dropBadRows removes rows from the batch and records them as bad rows.
-func (b *batcher) dropBadRows(bad []feature.BadRow) {
+func (b *batchProcessor) dropBadRows(bad []feature.BadRow) {
 	if len(bad) == 0 {
 		return
 	}
@@ -30,11 +30,11 @@ func (b *batcher) dropBadRows(bad []feature.BadRow) {
 		b.bad = append(b.bad, snapshot.BadRow{Partition: b.o.source, Offset: b.rowOf[r.Row], Cause: r.Cause, Reason: r.Column + ": " + r.Reason})
 	}
 	b.remove(bad)
-	b.reportBad(b.bad[from:])
+	b.reportBadRows(b.bad[from:])
 }
 
 // fillOffsets fills in b.rowOf, the offset of each row, if it is not set yet.
-func (b *batcher) fillOffsets() {
+func (b *batchProcessor) fillOffsets() {
 	if b.rowOf == nil {
 		for i := range b.rec.NumRows() {
 			b.rowOf = append(b.rowOf, b.rng.First+i)
@@ -43,7 +43,7 @@ func (b *batcher) fillOffsets() {
 }
 
 // remove removes rows from the batch. fillOffsets must have been called.
-func (b *batcher) remove(rows []feature.BadRow) {
+func (b *batchProcessor) remove(rows []feature.BadRow) {
 	rec := feature.DropRows(b.rec, rows)
 	b.rec.Release()
 	b.rec = rec
@@ -61,8 +61,8 @@ func (b *batcher) remove(rows []feature.BadRow) {
 	b.sparse = false
 }
 
-// reportBad passes the number of skipped rows for each cause to Events.Bad.
-func (b *batcher) reportBad(bad []snapshot.BadRow) {
+// reportBadRows passes the number of skipped rows for each cause to Events.Bad.
+func (b *batchProcessor) reportBadRows(bad []snapshot.BadRow) {
 	f := b.o.w.cfg.Events.Bad
 	if f == nil || len(bad) == 0 {
 		return

@@ -20,13 +20,13 @@ import (
 	"github.com/tidemill/tidemill/worker/core"
 )
 
-// batcher computes one batch at a time. It converts rows to inputs, computes the gradient from the parameters, and
+// batchProcessor computes one batch at a time. It converts rows to inputs, computes the gradient from the parameters, and
 // builds the pushes. While one batch is being pushed, the next one is prepared and pulled.
 //
 // The batcher reuses its buffers, but a parameter server references a push's buffers until the round is applied. The
 // gradient buffers are therefore not overwritten until the next batch's parameters have been pulled. The ids are needed
 // for that pull, so they alternate between two sets of buffers.
-type batcher struct {
+type batchProcessor struct {
 	o      *trainingLoop
 	m      *model.Model
 	shards []int // index of the owning parameter server, by shard
@@ -37,7 +37,7 @@ type batcher struct {
 	spare          *preparedBatch // the previous batch, whose ids a push may still use
 	state          *feature.State
 	hasState       bool          // the learned state, such as feature statistics, has been pulled at least once
-	guessed        [][]uint64    // scratch buffers for checkGuess, indexed by table
+	guessed        [][]uint64    // scratch buffers for pullAgainIfIDsChanged, indexed by table
 	slots          chan struct{} // semaphore that limits concurrent computations; a batch holds one slot while it is computed
 	ws             *feature.Workspace
 	others         []*feature.Workspace // workspaces of the helper goroutines that compute numeric features
@@ -54,7 +54,7 @@ type batcher struct {
 	tables         int      // number of the engine's tables; the tables with the state of windowed aggregates follow them
 	pages          [][]float32
 	early          precomputePlan
-	wholeSums      bool // windowed sums are rounded; see jobrecord.WholeSums
+	wholeSums      bool // windowed sums are rounded; see jobrecord.RoundsWindowedSums
 }
 
 // preparedBatch holds the parts of a batch that can be computed before its parameters are pulled.
@@ -79,23 +79,23 @@ type preparedBatch struct {
 	shared    engine.Inputs  // inputs that alias a block's buffers, except for keys and offsets
 	offsets   []int32        // buffer for shared.Offsets
 	lookups   []engine.Lookup
-	sparse    bool        // the batch's ids, their lookups and the lists of ids to pull have been computed
-	guess     bool        // the ids were computed from the learned state of an earlier round
-	requested []serverIDs // ids to pull, indexed by parameter server
+	sparse    bool              // the batch's ids, their lookups and the lists of ids to pull have been computed
+	guess     bool              // the ids were computed from the learned state of an earlier round
+	requested []rowIDsForServer // ids to pull, indexed by parameter server
 	batchPages
 }
 
-func newPrepared(ps, tables, pages int) *preparedBatch {
-	p := &preparedBatch{requested: make([]serverIDs, ps), batchPages: newPaged(ps, tables, pages)}
+func newPreparedBatch(ps, tables, pages int) *preparedBatch {
+	p := &preparedBatch{requested: make([]rowIDsForServer, ps), batchPages: newBatchPages(ps, tables, pages)}
 	p.in = &p.own
 	for i := range p.requested {
-		p.requested[i] = serverIDs{make([][]uint64, tables), make([][]int32, tables)}
+		p.requested[i] = rowIDsForServer{make([][]uint64, tables), make([][]int32, tables)}
 	}
 	return p
 }
 
-func newBatcher(o *trainingLoop, a *tidemill.Assignment) *batcher {
-	b := &batcher{o: o, m: o.m, state: o.m.Plan.NewState(), ws: o.m.Plan.NewWorkspace(), step: o.m.Engine.NewStepper(), early: newEarly(o.m)}
+func newBatchProcessor(o *trainingLoop, a *tidemill.Assignment) *batchProcessor {
+	b := &batchProcessor{o: o, m: o.m, state: o.m.Plan.NewState(), ws: o.m.Plan.NewWorkspace(), step: o.m.Engine.NewStepper(), early: newPrecomputePlan(o.m)}
 	number := map[string]int{}
 	for i, id := range a.PSes() {
 		number[id] = i
@@ -109,7 +109,7 @@ func newBatcher(o *trainingLoop, a *tidemill.Assignment) *batcher {
 	b.onGPU = strings.HasPrefix(b.m.Engine.Profile(), tidemill.OnGPUs)
 	tables, tensors := b.m.Layout.Tables, b.m.Layout.Tensors
 	b.tables = len(b.m.Engine.Tables())
-	b.wholeSums = jobrecord.WholeSums(a)
+	b.wholeSums = jobrecord.RoundsWindowedSums(a)
 	b.pages = make([][]float32, len(tables)-b.tables)
 	b.params.Rows = make([][]float32, b.tables)
 	b.params.Dense = make([][]float32, len(tensors))
@@ -120,7 +120,7 @@ func newBatcher(o *trainingLoop, a *tidemill.Assignment) *batcher {
 	for i := range b.peers {
 		b.peers[i].grads = make([][]float32, len(tables))
 	}
-	b.preparedBatch, b.spare = newPrepared(len(b.peers), len(tables), len(b.pages)), newPrepared(len(b.peers), len(tables), len(b.pages))
+	b.preparedBatch, b.spare = newPreparedBatch(len(b.peers), len(tables), len(b.pages)), newPreparedBatch(len(b.peers), len(tables), len(b.pages))
 	if core.Keeps(&a.Spec.Train) > 0 {
 		b.hot = newHotRows(a.Spec.Train.HotRows, len(b.peers), tables)
 	}
@@ -128,10 +128,10 @@ func newBatcher(o *trainingLoop, a *tidemill.Assignment) *batcher {
 }
 
 // exampleCount returns the number of examples of the current batch.
-func (b *batcher) exampleCount() int { return b.in.N }
+func (b *batchProcessor) exampleCount() int { return b.in.N }
 
 // begin makes cur the current batch and prepares it. The push of the previous batch may still be in progress.
-func (b *batcher) begin(ctx context.Context, cur core.Batch) error {
+func (b *batchProcessor) begin(ctx context.Context, cur core.Batch) error {
 	b.cur = cur
 	b.preparedBatch.release()
 	b.preparedBatch, b.spare = b.spare, b.preparedBatch
@@ -163,7 +163,7 @@ func (p *preparedBatch) release() {
 }
 
 // prepare reads the rows of a batch and computes the inputs that do not depend on the pull.
-func (b *batcher) prepare(ctx context.Context, rng tidemill.Range) (err error) {
+func (b *batchProcessor) prepare(ctx context.Context, rng tidemill.Range) (err error) {
 	b.preparedBatch.release()
 	b.from = b.o.in.rows
 	if !b.from.has(rng) {
@@ -176,7 +176,7 @@ func (b *batcher) prepare(ctx context.Context, rng tidemill.Range) (err error) {
 	b.rng, b.bad, b.rowOf, b.sparse, b.guess, b.filled = rng, b.bad[:0], nil, false, false, false
 	b.arrived = b.parts[len(b.parts)-1].Appended
 	b.made = !slices.ContainsFunc(b.parts, func(p blockSlice) bool { return p.plan != b.m.Plan })
-	if b.m.Memory != nil && (b.hot != nil || b.warmsUp()) {
+	if b.m.Memory != nil && (b.hot != nil || b.hasWarmUpRows()) {
 		// precomputed inputs are unusable if the state of the windowed aggregates must be pulled separately from the
 		// weights, or if some rows only update the aggregates
 		b.made = false
@@ -195,23 +195,23 @@ func (b *batcher) prepare(ctx context.Context, rng tidemill.Range) (err error) {
 // buildParameterIDs computes the ids of the parameter rows that the batch needs. batcher.prepare calls it for every batch before
 // the pull, when it can do only the work that does not need the round's learned state. If ids are still missing or must
 // be recomputed after the pull, batcher.compute calls it again with the argument true.
-func (b *batcher) buildParameterIDs(pulled bool) error {
+func (b *batchProcessor) buildParameterIDs(pulled bool) error {
 	if b.needsWindows() {
 		if !pulled {
-			if err := b.listPages(); err != nil || !b.idsPrecedeWindows() {
+			if err := b.listNeededWindowPages(); err != nil || !b.canComputeIDsBeforePages() {
 				return err
 			}
-			if err := b.identifyUsable(); err != nil {
+			if err := b.computeIDsOfUsableRows(); err != nil {
 				return err
 			}
-			b.addPagesToPull()
+			b.addWindowPagesToPull()
 			return nil
 		}
 		if err := b.computeWindows(); err != nil {
 			return err
 		}
 	}
-	if !pulled && !b.idsAreFixed() {
+	if !pulled && !b.idsNeedNoLearnedState() {
 		// The learned state seldom changes a batch's ids from one round to the next, so a guess usually saves a round
 		// trip.
 		if b.guess = b.o.remote && b.hasState; !b.guess {
@@ -221,9 +221,9 @@ func (b *batcher) buildParameterIDs(pulled bool) error {
 	return b.computeAndRouteIDs()
 }
 
-// checkGuess recomputes the ids with the learned state of the batch's round, and pulls again if they differ from the
+// pullAgainIfIDsChanged recomputes the ids with the learned state of the batch's round, and pulls again if they differ from the
 // guessed ids.
-func (b *batcher) checkGuess(ctx context.Context) error {
+func (b *batchProcessor) pullAgainIfIDsChanged(ctx context.Context) error {
 	b.guessed = resized(b.guessed, len(b.lookups))
 	for t := range b.lookups {
 		b.guessed[t] = append(b.guessed[t][:0], b.lookups[t].Unique...)
@@ -234,21 +234,21 @@ func (b *batcher) checkGuess(ctx context.Context) error {
 	if slices.EqualFunc(b.guessed, b.lookups, func(ids []uint64, l engine.Lookup) bool { return slices.Equal(ids, l.Unique) }) {
 		return nil
 	}
-	return b.pullAgain(ctx)
+	return b.pullMoreInSameRound(ctx)
 }
 
-// idsAreFixed reports whether a batch's ids can be computed without the learned state of its round.
-func (b *batcher) idsAreFixed() bool {
-	return b.deriver == nil && (!b.m.Plan.HasLearnedState() || b.m.Plan.SparseFrozen(b.state))
+// idsNeedNoLearnedState reports whether a batch's ids can be computed without the learned state of its round.
+func (b *batchProcessor) idsNeedNoLearnedState() bool {
+	return b.deriver == nil && (!b.m.Plan.HasLearnedState() || b.m.Plan.SparseIDsAreFinal(b.state))
 }
 
 // compute computes the predictions, outcomes and gradient from the pulled parameters.
-func (b *batcher) compute(ctx context.Context) error {
-	if err := b.loadLearned(); err != nil {
+func (b *batchProcessor) compute(ctx context.Context) error {
+	if err := b.loadLearnedState(); err != nil {
 		return err
 	}
 	if b.guess {
-		if err := b.checkGuess(ctx); err != nil {
+		if err := b.pullAgainIfIDsChanged(ctx); err != nil {
 			return err
 		}
 	}
@@ -264,7 +264,7 @@ func (b *batcher) compute(ctx context.Context) error {
 			if err := b.buildParameterIDs(true); err != nil {
 				return err
 			}
-			if err := b.pullAgain(ctx); err != nil {
+			if err := b.pullMoreInSameRound(ctx); err != nil {
 				return err
 			}
 			known = true
@@ -290,7 +290,7 @@ func (b *batcher) compute(ctx context.Context) error {
 			}
 			return err
 		}
-		bad, err := b.notFinite()
+		bad, err := b.findNonFiniteRows()
 		if err != nil {
 			return err
 		}
@@ -303,14 +303,14 @@ func (b *batcher) compute(ctx context.Context) error {
 	if b.m.Spec.Train.Reduction == tidemill.ReduceSum {
 		engine.Scale(b.result, float32(b.in.N))
 	}
-	engine.ClipNorm(b.result, b.m.Spec.Optimizer.ClipNorm)
+	engine.ClipGradientNorm(b.result, b.m.Spec.Optimizer.ClipNorm)
 	b.splitGradient()
-	return b.fillTag()
+	return b.buildPushTag()
 }
 
 // fallBackToCPU switches to the CPU if err is a device failure and the job does not require identical bits. It reports
 // whether the batch can be computed again.
-func (b *batcher) fallBackToCPU(err error) bool {
+func (b *batchProcessor) fallBackToCPU(err error) bool {
 	if !errors.Is(err, engine.ErrDevice) {
 		return false
 	}

@@ -23,7 +23,7 @@ var errLater = errors.New("a file that the job needs cannot be read now")
 
 // compile compiles the job of an assignment. It returns errLater if the store with the job's files is unreachable.
 func (w *Worker) compile(ctx context.Context, a *tidemill.Assignment, schema *arrow.Schema) (*model.Model, error) {
-	o := engine.Options{Profile: a.Profile, Threads: w.threads(&a.Spec), Cores: w.cores, Gradients: true}
+	o := engine.Options{Profile: a.Profile, Threads: w.engineThreadsPerSlot(&a.Spec), Cores: w.cores, Gradients: true}
 	if w.cfg.Graph != nil && len(a.Spec.Stored()) > 0 {
 		tctx, cancel := context.WithTimeout(ctx, graphTimeout)
 		defer cancel()
@@ -32,7 +32,7 @@ func (w *Worker) compile(ctx context.Context, a *tidemill.Assignment, schema *ar
 			o.Graph, err = w.cfg.Graph(tctx, sum)
 		}
 		if err == nil {
-			err = foreign.HoldFiles(tctx, &a.Spec, w.cfg.Graph)
+			err = foreign.CacheSpecModels(tctx, &a.Spec, w.cfg.Graph)
 		}
 		switch {
 		case err == nil:
@@ -45,9 +45,9 @@ func (w *Worker) compile(ctx context.Context, a *tidemill.Assignment, schema *ar
 	return model.CompileWithOptions(&a.Spec, schema, o)
 }
 
-// threads returns the number of threads per slot for engines that run their own threads. It is the slot's share of the
+// engineThreadsPerSlot returns the number of threads per slot for engines that run their own threads. It is the slot's share of the
 // processors, or 1 at staleness 0, where sums must not depend on the machine.
-func (w *Worker) threads(s *tidemill.Spec) int {
+func (w *Worker) engineThreadsPerSlot(s *tidemill.Spec) int {
 	if s.Train.Staleness == 0 {
 		return 1
 	}

@@ -27,7 +27,7 @@ type hotRows struct {
 	hand   int // position in rows at which the next search for a row to evict starts
 	counts sketch
 	seen   int64 // number of the newest batch that was counted
-	pulls  []hotPull
+	pulls  []hotRowServerPull
 }
 
 type hotRow struct {
@@ -37,8 +37,8 @@ type hotRow struct {
 	values []float32
 }
 
-// hotPull is the part of the current batch's pull that concerns one parameter server.
-type hotPull struct {
+// hotRowServerPull is the part of the current batch's pull that concerns one parameter server.
+type hotRowServerPull struct {
 	ids  [][]uint64  // ids that must be pulled, indexed by table
 	full [][]float32 // values of all needed rows, indexed by table
 	at   [][]int32   // for each table and needed row, the index of its cached copy, or -1
@@ -51,12 +51,12 @@ func newHotRows(most, peers int, tables []snapshot.TableLayout) *hotRows {
 	for t := range tables {
 		dims[t] = tables[t].Dim
 	}
-	h := &hotRows{maxRows: most, dims: dims, index: make([]map[uint64]int32, len(dims)), counts: newSketch(most), pulls: make([]hotPull, peers)}
+	h := &hotRows{maxRows: most, dims: dims, index: make([]map[uint64]int32, len(dims)), counts: newSketch(most), pulls: make([]hotRowServerPull, peers)}
 	for t := range h.index {
 		h.index[t] = map[uint64]int32{}
 	}
 	for i := range h.pulls {
-		h.pulls[i] = hotPull{make([][]uint64, len(dims)), make([][]float32, len(dims)), make([][]int32, len(dims))}
+		h.pulls[i] = hotRowServerPull{make([][]uint64, len(dims)), make([][]float32, len(dims)), make([][]int32, len(dims))}
 	}
 	return h
 }

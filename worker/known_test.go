@@ -59,26 +59,26 @@ architecture: {kind: logistic}
 	rows := b.NewRecordBatch()
 	defer rows.Release()
 	home := m.Plan.NewState()
-	delta, err := m.Plan.AppendDelta(nil, m.Plan.NewWorkspace(), rows)
+	delta, err := m.Plan.AppendStateDelta(nil, m.Plan.NewWorkspace(), rows)
 	if err == nil {
 		err = home.Merge(delta)
 	}
-	if err != nil || !m.Plan.SparseFrozen(home) {
+	if err != nil || !m.Plan.SparseIDsAreFinal(home) {
 		t.Fatalf("nothing was learned: %v", err)
 	}
 	a := &tidemill.Assignment{Job: "m", Spec: *doc.Spec, Shards: []tidemill.Owner{{Member: "p"}}, Members: map[string]tidemill.Member{"p": {ID: "p"}}}
 	for _, old := range []bool{false, true} {
-		w := newBatcher(&trainingLoop{m: m, ps: []wire.PS{&homeOnly{learned: home, old: old}}}, a)
+		w := newBatchProcessor(&trainingLoop{m: m, ps: []wire.PS{&homeOnly{learned: home, old: old}}}, a)
 		var sent []int
 		for range 3 {
 			if err := w.pull(t.Context(), 0); err != nil {
 				t.Fatal(err)
 			}
 			sent = append(sent, len(w.peers[0].reply.Home))
-			if err := w.loadLearned(); err != nil {
+			if err := w.loadLearnedState(); err != nil {
 				t.Fatal(err)
 			}
-			if !w.idsAreFixed() {
+			if !w.idsNeedNoLearnedState() {
 				t.Fatal("the worker does not have the vocabulary")
 			}
 		}

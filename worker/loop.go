@@ -41,10 +41,10 @@ type trainingLoop struct {
 	calls  pendingEffects
 	peers  []tidemill.Member
 	ps     []wire.PS
-	remote bool           // at least one parameter server is in another process
-	shared []*sharedCalls // combined calls, indexed by parameter server; an element is nil if calls to that server are not shared
+	remote bool                // at least one parameter server is in another process
+	shared []*laneCallCombiner // combined calls, indexed by parameter server; an element is nil if calls to that server are not shared
 	m      *model.Model
-	batch  *batcher
+	batch  *batchProcessor
 
 	watch    *stopwatch // shared by the job's loops; nil in an Inline worker
 	activity activity
@@ -69,7 +69,7 @@ type trainingLoop struct {
 	trained    int // number of rows in the last computed batch
 }
 
-func newLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l *trainerLink, s *topicInfoCache, log *mergedLog) *trainingLoop {
+func newTrainingLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l *trainerLink, s *topicInfoCache, log *mergedLog) *trainingLoop {
 	o := &trainingLoop{
 		w: w, job: a.Job, partition: partition, generation: a.Generation, epoch: a.Partitions[partition].Epoch, routes: a.Routes(),
 		source: order.NewPartMap(a).Partition(partition), final: -1, linger: a.Spec.Train.Linger, step: int64(a.Spec.Train.Batch), m: m,
@@ -94,7 +94,7 @@ func newLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l
 	o.core = core.New(core.Config{
 		Partition: partition, Staleness: a.Spec.Train.Staleness, PS: len(o.peers), Keep: core.Keeps(&a.Spec.Train), Pages: m.Memory != nil, Overlap: true,
 	})
-	o.batch = newBatcher(o, a)
+	o.batch = newBatchProcessor(o, a)
 	o.link.Store(l)
 	return o
 }
@@ -213,7 +213,7 @@ func (o *trainingLoop) open(ctx context.Context) error {
 		if o.in != nil {
 			return nil
 		}
-		topic, err := source.OpenLog(ctx, o.w.cfg.Source, &o.m.Spec.Stream, o.origin.Topic)
+		topic, err := source.OpenJobTopic(ctx, o.w.cfg.Source, &o.m.Spec.Stream, o.origin.Topic)
 		if err != nil {
 			return err
 		}
@@ -248,7 +248,7 @@ func checkTopic(info *source.Info, identity string, partition int) error {
 func (o *trainingLoop) retryTransient(ctx context.Context, try func() error) error {
 	for wait := (retry.Backoff{First: retryFirst, Most: retryMax}); ; {
 		err := try()
-		if !wire.Transient(err) || ctx.Err() != nil {
+		if !wire.IsTransient(err) || ctx.Err() != nil {
 			return err
 		}
 		o.w.cfg.Logger.Warn("will try again", "what", "begin a partition", "job", o.job, "partition", o.partition, "err", err)
@@ -264,12 +264,12 @@ func (o *trainingLoop) run(ctx context.Context) error {
 		cancel()
 		o.calls.wait()
 		o.setActivity(awaitsRows)
-		o.leaveShared()
+		o.leaveSharedCalls()
 	}()
 	if err := o.open(ctx); err != nil {
 		return o.reportFatalError(ctx, err)
 	}
-	o.feed(&core.Event{Kind: core.Begin})
+	o.stepCore(&core.Event{Kind: core.Begin})
 	if err := o.runEffects(ctx); err != nil {
 		return err
 	}
@@ -293,7 +293,7 @@ func (o *trainingLoop) run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-o.grants.wake:
-			o.takeGrants()
+			o.passGrantsToCore()
 			err = o.runEffects(ctx)
 		case <-o.relinked:
 			o.report(true)
@@ -307,18 +307,18 @@ func (o *trainingLoop) run(ctx context.Context) error {
 	}
 }
 
-// leaveShared tells the job's other lanes on this worker not to wait for this one.
-func (o *trainingLoop) leaveShared() {
+// leaveSharedCalls tells the job's other lanes on this worker not to wait for this one.
+func (o *trainingLoop) leaveSharedCalls() {
 	for _, s := range o.shared {
-		s.leave(o.partition)
+		s.removeLane(o.partition)
 	}
 }
 
-// takeGrants passes the grants that have arrived to the core.
-func (o *trainingLoop) takeGrants() {
+// passGrantsToCore passes the grants that have arrived to the core.
+func (o *trainingLoop) passGrantsToCore() {
 	for _, g := range o.grants.take() {
 		if ev, ok := o.recordGrant(g); ok {
-			o.feed(&ev)
+			o.stepCore(&ev)
 		}
 	}
 }
@@ -344,7 +344,7 @@ func (o *trainingLoop) recordGrant(g wire.Grant) (core.Event, bool) {
 		return core.Event{}, false
 	}
 	if o.log != nil {
-		if err := o.in.lane.add(&g, o.core.Next()); err != nil {
+		if err := o.in.lane.addGrant(&g, o.core.Next()); err != nil {
 			o.in.rows.err = err // the next call of trainingLoop.offerReadableBatches returns this error
 			return core.Event{}, false
 		}
@@ -369,7 +369,7 @@ func (o *trainingLoop) offerReadableBatches() (time.Duration, error) {
 		end = min(end, last)
 	}
 	for {
-		size, most := o.nextBatches()
+		size, most := o.nextBatchesToOffer()
 		n := min((end-o.upTo)/size, most)
 		if n <= 0 {
 			break
@@ -399,10 +399,10 @@ func (o *trainingLoop) offerReadableBatches() (time.Duration, error) {
 	return idle, nil
 }
 
-// nextBatches returns the size and the number of the batches that follow the offered ones.
-func (o *trainingLoop) nextBatches() (size, count int64) {
+// nextBatchesToOffer returns the size and the number of the batches that follow the offered ones.
+func (o *trainingLoop) nextBatchesToOffer() (size, count int64) {
 	if s := o.m.Spec; edition.AlignedBatches.In(s.Rules) {
-		return order.BatchesAt(&s.Train, o.upTo-o.first)
+		return order.AlignedBatchesAt(&s.Train, o.upTo-o.first)
 	}
 	return o.m.Spec.Train.BatchesAt(o.upTo - o.first)
 }
@@ -432,7 +432,7 @@ func (o *trainingLoop) report(joined bool) {
 	r := &wire.Report{Joined: joined, Next: o.core.Next(), Acked: o.core.Next(), Offers: append([]wire.Offer(nil), o.offers...)}
 	r.AtEnd, r.End = o.gotGrant, o.upTo
 	if o.watch != nil {
-		r.Spent = o.watch.spent()
+		r.Spent = o.watch.recentTimes()
 	}
 	o.send(r)
 }
@@ -447,7 +447,7 @@ func (o *trainingLoop) reportFatalError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
 	}
-	if wire.Transient(err) {
+	if wire.IsTransient(err) {
 		o.w.cfg.Logger.Warn("the job has to rewind", "job", o.job, "partition", o.partition, "err", err)
 		retry.Sleep(ctx, retryMax) // limits the rate of rewinds while the cause lasts
 		return o.finalReport(ctx, &wire.Report{Torn: true})
@@ -458,7 +458,7 @@ func (o *trainingLoop) reportFatalError(ctx context.Context, err error) error {
 // finalReport sends the loop's final report, and repeats it on every new link until an assignment ends the loop. A
 // report without Torn or Fault is not sent.
 func (o *trainingLoop) finalReport(ctx context.Context, r *wire.Report) error {
-	o.leaveShared()
+	o.leaveSharedCalls()
 	o.setActivity(awaitsRows)
 	if r == nil {
 		r = &wire.Report{Torn: o.torn}

@@ -15,7 +15,7 @@ import (
 // training pauses no longer than the handover requires.
 type partitionReader struct {
 	topic  source.Topic       // the partition's topic; nil for a lane
-	lane   *lane              // the lane's reader; nil for a plain partition
+	lane   *laneReader        // the lane's reader; nil for a plain partition
 	cancel context.CancelFunc // cancels the reader's context
 	rows   *readAhead
 }
@@ -52,7 +52,7 @@ func (o *trainingLoop) seekToResumeOffset(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		in.lane, in.cancel = newLane(o.log, fetcher, o.partition, from, o.m), func() {}
+		in.lane, in.cancel = newLaneReader(o.log, fetcher, o.partition, from, o.m), func() {}
 		in.rows = newReadAhead(context.WithoutCancel(ctx), in.lane, o.batch.early, o.partitions, o.step, from, from)
 		return nil
 	}
@@ -100,7 +100,7 @@ type reopeningReader struct {
 func (r *reopeningReader) Next(ctx context.Context, most int) (tidemill.Batch, error) {
 	at := r.Position()
 	b, err := r.Reader.Next(ctx, most)
-	for wait := (retry.Backoff{First: retryFirst, Most: retryMax}); err != nil && wire.Transient(err) && wait.Wait(ctx); {
+	for wait := (retry.Backoff{First: retryFirst, Most: retryMax}); err != nil && wire.IsTransient(err) && wait.Wait(ctx); {
 		r.log.Warn("will try again", "what", "read a partition", "partition", r.partition, "err", err)
 		var next source.Reader
 		if next, err = r.topic.Reader(ctx, r.partition, at); err == nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/tidemill/tidemill/worker/core"
 )
 
-// serverIDs lists the rows of each table that are pulled from or pushed to one parameter server.
-type serverIDs struct {
+// rowIDsForServer lists the rows of each table that are pulled from or pushed to one parameter server.
+type rowIDsForServer struct {
 	ids [][]uint64
 	at  [][]int32 // for each table, the position of each id in Lookup.Unique; unused if there is one server
 }
@@ -31,13 +31,13 @@ type serverExchange struct {
 	push  wire.PushRequest
 }
 
-func (b *batcher) header() wire.Header {
+func (b *batchProcessor) header() wire.Header {
 	return wire.Header{Job: b.o.job, Generation: b.o.generation, Partition: b.o.partition, Epoch: b.o.epoch, Round: b.cur.Round, Routes: b.o.routes}
 }
 
 // splitByServer distributes the ids of table t among the per-server lists in its first argument, according to the
 // server that owns each id.
-func (b *batcher) splitByServer(asks []serverIDs, t int, ids []uint64) {
+func (b *batchProcessor) splitByServer(asks []rowIDsForServer, t int, ids []uint64) {
 	if len(asks) == 1 {
 		asks[0].ids[t] = ids
 		return
@@ -54,11 +54,11 @@ func (b *batcher) splitByServer(asks []serverIDs, t int, ids []uint64) {
 }
 
 // pull pulls the batch's rows from server i. It may be called concurrently for different servers.
-func (b *batcher) pull(ctx context.Context, i int) error {
+func (b *batchProcessor) pull(ctx context.Context, i int) error {
 	p := &b.peers[i]
 	p.pull = wire.PullRequest{Header: b.header(), IDs: b.requested[i].ids, Bare: !b.sparse}
 	if b.needsWindows() && !b.sparse {
-		p.pull = b.pagePull(i)
+		p.pull = b.windowPageRequest(i)
 	}
 	p.pull.After, p.pull.Pages = b.cur.Range.First, len(b.pages)
 	switch {
@@ -81,10 +81,10 @@ func (b *batcher) pull(ctx context.Context, i int) error {
 	return err
 }
 
-// pullAgain pulls more rows in the round whose parameters were just served. At staleness 0 the parameters cannot have
+// pullMoreInSameRound pulls more rows in the round whose parameters were just served. At staleness 0 the parameters cannot have
 // changed, because this partition has not pushed yet. At another staleness the learned state may have changed, so an
 // engine that derives ids from that state keeps the copy that it used.
-func (b *batcher) pullAgain(ctx context.Context) error {
+func (b *batchProcessor) pullMoreInSameRound(ctx context.Context) error {
 	if b.o.remote { // release the slot so that other partitions can compute during the pull
 		<-b.slots
 		defer func() { b.slots <- struct{}{} }()
@@ -98,11 +98,11 @@ func (b *batcher) pullAgain(ctx context.Context) error {
 	if err := cmp.Or(b.pullRetrying(ctx, 0), others.Wait()); err != nil || b.deriver != nil {
 		return err
 	}
-	return b.loadLearned()
+	return b.loadLearnedState()
 }
 
 // pullRetrying repeats a pull after transient errors.
-func (b *batcher) pullRetrying(ctx context.Context, i int) error {
+func (b *batchProcessor) pullRetrying(ctx context.Context, i int) error {
 	for {
 		if err := b.pull(ctx, i); err == nil || !core.Repeats(err) || !retry.Sleep(ctx, retryFirst) {
 			return err
@@ -110,9 +110,9 @@ func (b *batcher) pullRetrying(ctx context.Context, i int) error {
 	}
 }
 
-// loadLearned loads the learned state other than parameters, such as feature statistics, from the reply of the server
+// loadLearnedState loads the learned state other than parameters, such as feature statistics, from the reply of the server
 // that holds it in the home shard.
-func (b *batcher) loadLearned() error {
+func (b *batchProcessor) loadLearnedState() error {
 	if !b.m.HasLearnedState() {
 		return nil
 	}
@@ -128,7 +128,7 @@ func (b *batcher) loadLearned() error {
 }
 
 // arrangePulled arranges the pulled rows and blocks in the layout that the engine expects.
-func (b *batcher) arrangePulled() error {
+func (b *batchProcessor) arrangePulled() error {
 	for t := range b.lookups {
 		if len(b.peers) == 1 {
 			b.params.Rows[t] = nil // use the reply's buffer instead of copying
@@ -152,7 +152,7 @@ func (b *batcher) arrangePulled() error {
 
 // assembleTableRows assembles the n pulled rows of table t in dst, at the positions that the per-server id lists give. If dst is
 // nil and there is only one server, it returns the reply's buffer without copying.
-func (b *batcher) assembleTableRows(dst []float32, asks []serverIDs, t, n int) ([]float32, error) {
+func (b *batchProcessor) assembleTableRows(dst []float32, asks []rowIDsForServer, t, n int) ([]float32, error) {
 	dim := b.m.Layout.Tables[t].Dim
 	wrong := func(got []float32, rows int) error {
 		return fmt.Errorf("pull: %d values for %d rows of %d: %w", len(got), rows, dim, tidemill.ErrCorrupt)
@@ -181,7 +181,7 @@ func (b *batcher) assembleTableRows(dst []float32, asks []serverIDs, t, n int) (
 }
 
 // splitGradient splits the gradient into one push per parameter server.
-func (b *batcher) splitGradient() {
+func (b *batchProcessor) splitGradient() {
 	for i := range b.peers {
 		p := &b.peers[i]
 		for t := range b.lookups {
@@ -198,7 +198,7 @@ func (b *batcher) splitGradient() {
 			Header: b.header(), Range: b.cur.Range, Floor: b.cur.Range.First, Members: b.cur.Members,
 			Examples: int64(b.in.N), IDs: b.requested[i].ids, Grads: p.grads, Blocks: p.push.Blocks[:0],
 		}
-		b.addPagesToPush(i, &p.push)
+		b.addWindowPagesToPush(i, &p.push)
 		for _, blk := range p.reply.Blocks {
 			from := blk.Index * tidemill.BlockSize
 			p.push.Blocks = append(p.push.Blocks, wire.Block{
@@ -208,9 +208,9 @@ func (b *batcher) splitGradient() {
 	}
 }
 
-// fillTag builds the extra data (the tag) of the push to the home shard, which holds the job's statistics and metrics.
+// buildPushTag builds the extra data (the tag) of the push to the home shard, which holds the job's statistics and metrics.
 // The tag carries the batch's outcomes, updates of learned state, event time and bad rows.
-func (b *batcher) fillTag() error {
+func (b *batchProcessor) buildPushTag() error {
 	outputs := b.m.Engine.Outputs()
 	b.outs = b.outs[:0]
 	for i := range b.in.N {
@@ -225,7 +225,7 @@ func (b *batcher) fillTag() error {
 	b.tag.Transforms = append(b.tag.Transforms[:0], b.result.Delta...)
 	if b.m.Plan.HasLearnedState() {
 		var err error
-		if b.tag.Transforms, err = b.m.Plan.AppendDeltaOf(b.tag.Transforms, b.ws, b.rec, b.in); err != nil {
+		if b.tag.Transforms, err = b.m.Plan.AppendStateDeltaReusingLabels(b.tag.Transforms, b.ws, b.rec, b.in); err != nil {
 			return err
 		}
 	}
@@ -233,7 +233,7 @@ func (b *batcher) fillTag() error {
 	if b.made {
 		b.tag.EventMax = b.newest
 	} else if b.in.N > 0 {
-		b.times = clearFutureTimes(b.m.Plan.Times(b.times, b.rec), b.arrived)
+		b.times = clearFutureTimes(b.m.Plan.RowEventTimes(b.times, b.rec), b.arrived)
 		b.tag.EventMax = newestEventTime(b.m.Spec, b.times)
 	}
 	b.tag.Bad = append([]snapshot.BadRow(nil), b.bad...)
@@ -246,7 +246,7 @@ func (b *batcher) fillTag() error {
 }
 
 // push sends server i its part of the gradient. It may be called concurrently for different servers.
-func (b *batcher) push(ctx context.Context, i int) error {
+func (b *batchProcessor) push(ctx context.Context, i int) error {
 	if i < len(b.o.shared) && b.o.shared[i] != nil {
 		return b.o.shared[i].push(ctx, b.o.ps[i], &b.peers[i].push)
 	}

@@ -13,7 +13,7 @@ type topicInfoCache struct {
 	known map[string]source.Info
 }
 
-func newSurvey() *topicInfoCache {
+func newTopicInfoCache() *topicInfoCache {
 	s := &topicInfoCache{turn: make(chan struct{}, 1), known: map[string]source.Info{}}
 	s.turn <- struct{}{}
 	return s

@@ -28,7 +28,7 @@ func (t *surveyedTopic) Info(context.Context) (source.Info, error) {
 
 // A topic is queried once however many partitions start, and again only if a partition needs newer metadata.
 func TestSurvey(t *testing.T) {
-	s, topic := newSurvey(), new(surveyedTopic)
+	s, topic := newTopicInfoCache(), new(surveyedTopic)
 	holds := func(next int64) func(*source.Info) bool {
 		return func(i *source.Info) bool { return i.Next[0] >= next }
 	}

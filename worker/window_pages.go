@@ -22,27 +22,27 @@ import (
 // batchPages is the part of a prepared batch that concerns pages, the table rows that hold the state of windowed aggregates.
 type batchPages struct {
 	asked  windowed.PageRequest
-	reads  []serverIDs // ids of the aggregates' state rows (pages) to pull, indexed by parameter server
-	writes []serverIDs // ids of the aggregates' state rows (pages) to push, indexed by parameter server
+	reads  []rowIDsForServer // ids of the aggregates' state rows (pages) to pull, indexed by parameter server
+	writes []rowIDsForServer // ids of the aggregates' state rows (pages) to push, indexed by parameter server
 	ids    [][]uint64
 	filled bool // the windowed aggregates have been added to the rows
 }
 
-func newPaged(ps, tables, pages int) batchPages {
-	g := batchPages{reads: make([]serverIDs, ps), writes: make([]serverIDs, ps), ids: make([][]uint64, pages)}
+func newBatchPages(ps, tables, pages int) batchPages {
+	g := batchPages{reads: make([]rowIDsForServer, ps), writes: make([]rowIDsForServer, ps), ids: make([][]uint64, pages)}
 	for i := range ps {
-		g.reads[i] = serverIDs{make([][]uint64, tables), make([][]int32, tables)}
-		g.writes[i] = serverIDs{make([][]uint64, tables), make([][]int32, tables)}
+		g.reads[i] = rowIDsForServer{make([][]uint64, tables), make([][]int32, tables)}
+		g.writes[i] = rowIDsForServer{make([][]uint64, tables), make([][]int32, tables)}
 	}
 	return g
 }
 
 // needsWindows reports whether the batch's windowed aggregates have yet to be computed.
-func (b *batcher) needsWindows() bool { return b.m.Memory != nil && !b.batchPages.filled }
+func (b *batchProcessor) needsWindows() bool { return b.m.Memory != nil && !b.batchPages.filled }
 
-// listPages determines which state rows of the windowed aggregates (pages) the batch needs. Every row of the batch must
+// listNeededWindowPages determines which state rows of the windowed aggregates (pages) the batch needs. Every row of the batch must
 // have an event time.
-func (b *batcher) listPages() (err error) {
+func (b *batchProcessor) listNeededWindowPages() (err error) {
 	b.asked.WholeSums, b.asked.Earlier = b.wholeSums, nil
 	owner := b.o.partition
 	if b.o.log != nil {
@@ -66,17 +66,17 @@ func (b *batcher) listPages() (err error) {
 	return nil
 }
 
-// idsPrecedeWindows reports whether the batch's ids can be computed before its pages are pulled.
-func (b *batcher) idsPrecedeWindows() bool {
+// canComputeIDsBeforePages reports whether the batch's ids can be computed before its pages are pulled.
+func (b *batchProcessor) canComputeIDsBeforePages() bool {
 	if b.made {
 		return b.deriver == nil
 	}
-	return b.early.plan != nil && b.hot == nil && b.idsAreFixed() && !b.warmsUp()
+	return b.early.plan != nil && b.hot == nil && b.idsNeedNoLearnedState() && !b.hasWarmUpRows()
 }
 
-// identifyUsable computes the ids of the rows that pass the feature checks. The other rows stay in the batch until the
+// computeIDsOfUsableRows computes the ids of the rows that pass the feature checks. The other rows stay in the batch until the
 // windowed aggregates have counted them.
-func (b *batcher) identifyUsable() error {
+func (b *batchProcessor) computeIDsOfUsableRows() error {
 	if b.made {
 		return b.computeAndRouteIDs()
 	}
@@ -88,9 +88,9 @@ func (b *batcher) identifyUsable() error {
 	return err
 }
 
-// addPagesToPull adds the state rows of the windowed aggregates (pages) to the pull of the parameter rows. The ids of
+// addWindowPagesToPull adds the state rows of the windowed aggregates (pages) to the pull of the parameter rows. The ids of
 // the parameter rows must not depend on the aggregates.
-func (b *batcher) addPagesToPull() {
+func (b *batchProcessor) addWindowPagesToPull() {
 	for i := range b.preparedBatch.requested {
 		copy(b.preparedBatch.requested[i].ids[b.tables:], b.batchPages.reads[i].ids[b.tables:])
 	}
@@ -99,7 +99,7 @@ func (b *batcher) addPagesToPull() {
 // computeWindows computes the windowed aggregates from the pulled pages, and prepares the updated pages for the push.
 // Rows that fail the feature checks are dropped only afterwards, because they still count in the aggregates of other
 // rows.
-func (b *batcher) computeWindows() error {
+func (b *batchProcessor) computeWindows() error {
 	for k, ids := range b.asked.IDs {
 		t, into := b.tables+k, b.pages[k]
 		if len(b.peers) == 1 {
@@ -155,7 +155,7 @@ func (b *batcher) computeWindows() error {
 	identified := b.sparse
 	if b.made {
 		if len(feature.DuplicateRows(b.rec)) == 0 {
-			return b.fillLateNumbers()
+			return b.fillWindowedNumericInputs()
 		}
 		if err := b.detachFromBlocks(); err != nil {
 			return err
@@ -170,9 +170,9 @@ func (b *batcher) computeWindows() error {
 // shareNumbers is the number of numeric input values to compute that justifies one more goroutine.
 const shareNumbers = 8192
 
-// fillLateNumbers fills in the numeric inputs that depend on windowed aggregates. The batch's other inputs were
+// fillWindowedNumericInputs fills in the numeric inputs that depend on windowed aggregates. The batch's other inputs were
 // precomputed.
-func (b *batcher) fillLateNumbers() error {
+func (b *batchProcessor) fillWindowedNumericInputs() error {
 	all := b.early.late
 	parts := max(1, min(len(all), b.o.w.cores.N(), len(all)*b.in.N/shareNumbers))
 	for len(b.others) < parts-1 {
@@ -192,12 +192,12 @@ func (b *batcher) fillLateNumbers() error {
 	return errors.Join(errs...)
 }
 
-// warmsUp reports whether the batch has rows before the job's first offset.
-func (b *batcher) warmsUp() bool { return b.o.rank(b.rng.First) < b.o.first }
+// hasWarmUpRows reports whether the batch has rows before the job's first offset.
+func (b *batchProcessor) hasWarmUpRows() bool { return b.o.rank(b.rng.First) < b.o.first }
 
 // dropWarmUpRows removes the rows before the job's first offset. They are read only to fill the windowed aggregates.
-func (b *batcher) dropWarmUpRows() {
-	if !b.warmsUp() {
+func (b *batchProcessor) dropWarmUpRows() {
+	if !b.hasWarmUpRows() {
 		return
 	}
 	shift := b.o.rank(b.rng.First) - b.rng.First
@@ -213,13 +213,13 @@ func (b *batcher) dropWarmUpRows() {
 	}
 }
 
-// pagePull returns the request for those state rows of the windowed aggregates (pages) that server i owns.
-func (b *batcher) pagePull(i int) wire.PullRequest {
+// windowPageRequest returns the request for those state rows of the windowed aggregates (pages) that server i owns.
+func (b *batchProcessor) windowPageRequest(i int) wire.PullRequest {
 	return wire.PullRequest{Header: b.header(), IDs: b.batchPages.reads[i].ids, Apart: true}
 }
 
-// addPagesToPush adds the updated state rows of the windowed aggregates (pages) to the push for server i.
-func (b *batcher) addPagesToPush(i int, push *wire.PushRequest) {
+// addWindowPagesToPush adds the updated state rows of the windowed aggregates (pages) to the push for server i.
+func (b *batchProcessor) addWindowPagesToPush(i int, push *wire.PushRequest) {
 	if b.m.Memory == nil {
 		return
 	}

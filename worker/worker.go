@@ -34,7 +34,7 @@ type Config struct {
 	Graph func(ctx context.Context, sum string) ([]byte, error)
 	// Sequenced caches the rows that a trainer in this process has read for its jobs. It is nil if the process has no
 	// trainer.
-	Sequenced *merged.Caches
+	Sequenced *merged.RowCaches
 	// Alive reports whether this process still holds its session lease, according to its own clock.
 	Alive  func() bool
 	Logger *slog.Logger
@@ -78,7 +78,7 @@ func New(cfg Config) *Worker {
 	if cfg.Alive == nil {
 		cfg.Alive = func() bool { return true }
 	}
-	return &Worker{cfg: cfg, slots: make(chan struct{}, cfg.Slots), gpus: make(chan struct{}, gpuSlots*max(1, cfg.GPUs)), cores: engine.NewCores(runtime.GOMAXPROCS(0))}
+	return &Worker{cfg: cfg, slots: make(chan struct{}, cfg.Slots), gpus: make(chan struct{}, gpuSlots*max(1, cfg.GPUs)), cores: engine.NewCoreBudget(runtime.GOMAXPROCS(0))}
 }
 
 // Run follows assignments until ctx ends or the channel is closed. When it returns, all loops have stopped. Another
@@ -140,7 +140,7 @@ type job struct {
 	log   *mergedLog // merged log that the lanes read; nil if the job has no lanes
 	// combined calls, indexed by parameter server; the loops share them, since all have the same generation and shard
 	// map
-	shared   []*sharedCalls
+	shared   []*laneCallCombiner
 	watch    stopwatch
 	loops    map[int]*runningLoop
 	warnedAt time.Time // time of the last warning that the job waits for a graph file
@@ -230,7 +230,7 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 		if err == nil {
 			j.model, err = j.w.compile(ctx, &a, schema)
 		}
-		if errors.Is(err, errLater) || wire.Transient(err) {
+		if errors.Is(err, errLater) || wire.IsTransient(err) {
 			if time.Since(j.warnedAt) > time.Minute {
 				j.warnedAt = time.Now()
 				log.Warn("the job waits for its graph file", "err", err)
@@ -249,22 +249,22 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 		if j.link != nil {
 			j.link.stop()
 		}
-		j.link = newLink(ctx, j.w, a.Job, a.Leader)
+		j.link = newTrainerLink(ctx, j.w, a.Job, a.Leader)
 	}
 	if j.log == nil && len(a.Lanes) > 0 {
 		j.log = newMergedLog(j.w, &a)
 	}
 	if len(j.loops) == 0 {
-		j.shared = newSharedCalls(&a, j.w.cfg.Member)
+		j.shared = newLaneCallCombiners(&a, j.w.cfg.Member)
 	}
-	survey := newSurvey()
+	survey := newTopicInfoCache()
 	for p, o := range a.Partitions {
 		if o.Member != j.w.cfg.Member || j.loops[p] != nil {
 			continue
 		}
 		lctx, cancel := context.WithCancel(ctx)
 		r := &runningLoop{owner: o, generation: a.Generation, routes: routes, cancel: cancel, done: make(chan struct{})}
-		r.loop = newLoop(j.w, &a, p, j.model, j.link, survey, j.log)
+		r.loop = newTrainingLoop(j.w, &a, p, j.model, j.link, survey, j.log)
 		r.loop.in, r.loop.shared, r.loop.watch = kept[p], j.shared, &j.watch
 		delete(kept, p)
 		j.loops[p] = r
@@ -301,7 +301,7 @@ type trainerLink struct {
 	loops map[int]*trainingLoop
 }
 
-func newLink(ctx context.Context, w *Worker, job string, leader tidemill.Member) *trainerLink {
+func newTrainerLink(ctx context.Context, w *Worker, job string, leader tidemill.Member) *trainerLink {
 	ctx, cancel := context.WithCancel(ctx)
 	l := &trainerLink{w: w, job: job, leader: leader, cancel: cancel, done: make(chan struct{}), loops: map[int]*trainingLoop{}}
 	go func() {

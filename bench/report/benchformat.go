@@ -40,7 +40,7 @@ func GoLines(w io.Writer, reports ...*Report) error {
 			if len(x.Metrics) == 0 {
 				continue
 			}
-			print("Benchmark%s-%d\t%8d", goName(x.Name), r.Machine.Cores, x.N)
+			print("Benchmark%s-%d\t%8d", goBenchmarkName(x.Name), r.Machine.Cores, x.N)
 			for _, u := range x.units() {
 				print("\t%s %s", formatDecimal(x.Metrics[u]), u)
 			}
@@ -50,8 +50,8 @@ func GoLines(w io.Writer, reports ...*Report) error {
 	return err
 }
 
-// goName converts a result's name to a Go benchmark name, which starts with an upper-case letter and has no spaces.
-func goName(s string) string {
+// goBenchmarkName converts a result's name to a Go benchmark name, which starts with an upper-case letter and has no spaces.
+func goBenchmarkName(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if unicode.IsSpace(r) {
 			return '_'

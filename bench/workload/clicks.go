@@ -71,8 +71,8 @@ type Click struct {
 	Ranks [Categories]int
 }
 
-// uniform returns the n-th pseudo-random number in [0, 1) of the row with the given key.
-func uniform(key uint64, n int) float64 {
+// uniformForRow returns the n-th pseudo-random number in [0, 1) of the row with the given key.
+func uniformForRow(key uint64, n int) float64 {
 	return float64(tidemill.Mix(key+uint64(n)*0x9e3779b97f4a7c15)>>11) / (1 << 53)
 }
 
@@ -102,12 +102,12 @@ func (c *Clicks) Row(row int64, dst *Click) {
 	key := tidemill.Mix(c.Seed ^ tidemill.Mix(uint64(row)+1))
 	score := -1.55
 	for i := range Numbers {
-		if uniform(key, 100+i) < 0.03*float64(i%7) {
+		if uniformForRow(key, 100+i) < 0.03*float64(i%7) {
 			dst.Numbers[i] = -1
 			continue
 		}
 		// The counts are log-normal, like real counts of clicks and impressions.
-		z := (uniform(key, 200+i) + uniform(key, 300+i) + uniform(key, 400+i) - 1.5) * 2
+		z := (uniformForRow(key, 200+i) + uniformForRow(key, 300+i) + uniformForRow(key, 400+i) - 1.5) * 2
 		dst.Numbers[i] = int64(kernel.Exp(1 + 0.3*float64(i) + z))
 		score += 0.16 * z * c.valueEffect(linear, 1000+i, 0)
 	}
@@ -119,11 +119,11 @@ func (c *Clicks) Row(row int64, dst *Click) {
 	cos, sin := kernel.CosPi(t), kernel.CosPi(t-0.5)
 	still := math.Sqrt(max(0, 1-c.Drift*c.Drift))
 	for j, n := range cardinality {
-		if uniform(key, 500+j) < 0.04*float64(j%5) {
+		if uniformForRow(key, 500+j) < 0.04*float64(j%5) {
 			dst.Ranks[j] = -1
 			continue
 		}
-		rank := min(n-1, int(kernel.Exp(uniform(key, j)*kernel.Log(float64(n)+1)))-1)
+		rank := min(n-1, int(kernel.Exp(uniformForRow(key, j)*kernel.Log(float64(n)+1)))-1)
 		dst.Ranks[j] = rank
 		e := still * c.valueEffect(linear, j, rank)
 		if c.Drift > 0 {
@@ -141,7 +141,7 @@ func (c *Clicks) Row(row int64, dst *Click) {
 		}
 	}
 	dst.Probability = 1 / (1 + kernel.Exp(-score))
-	dst.Clicked = uniform(key, 999) < dst.Probability
+	dst.Clicked = uniformForRow(key, 999) < dst.Probability
 }
 
 // Value returns the text of the value with the given rank in a categorical column.

@@ -24,7 +24,7 @@ type backtestFlags struct {
 	step                             int64
 }
 
-func newBacktest(a *app) *cobra.Command {
+func newBacktestCommand(a *app) *cobra.Command {
 	var (
 		f  backtestFlags
 		in backtestinput.Options
@@ -66,9 +66,9 @@ of all rows (70%). See docs/guide/backtest.md.`,
 			return a.backtest(cmd.Context(), cfg, f.html)
 		},
 	}
-	targetFlags(cmd, &in.Target)
-	streamFlags(cmd, &in.Target, &in.StreamURL)
-	readFlags(cmd, &in.Read)
+	addTargetNodeFlags(cmd, &in.Target)
+	addStreamFlags(cmd, &in.Target, &in.StreamURL)
+	addTextLayoutFlags(cmd, &in.Read)
 	fl := cmd.Flags()
 	fl.StringVar(&f.from, "from", "", "where scoring begins; earlier rows only train (default: after a tenth of the rows)")
 	fl.StringVar(&f.until, "until", "", "where scoring ends (default: after the last row)")
@@ -104,14 +104,14 @@ func (f *backtestFlags) config() (cfg backtest.Config, err error) {
 		}
 	}
 	if f.delay != "" {
-		delay, err := spec.ParseDelay(f.delay)
+		delay, err := spec.ParseLabelDelay(f.delay)
 		if err != nil {
 			return cfg, fmt.Errorf("--delay: %w", err)
 		}
 		cfg.Delay = &delay
 	}
 	if f.period != "" {
-		if cfg.Period, err = spec.ParseDelay(f.period); err != nil || cfg.Period.Time.Milliseconds() == 0 && cfg.Period.Rows == 0 {
+		if cfg.Period, err = spec.ParseLabelDelay(f.period); err != nil || cfg.Period.Time.Milliseconds() == 0 && cfg.Period.Rows == 0 {
 			return cfg, tidemill.Invalid("--period %q is not the length of a period", "write a duration such as 1d, or a count such as 5000 rows", f.period)
 		}
 	}
@@ -121,7 +121,7 @@ func (f *backtestFlags) config() (cfg backtest.Config, err error) {
 func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) error {
 	if page != "" { // check the folder before the backtest runs
 		if _, err := os.Stat(filepath.Dir(page)); err != nil {
-			return input.FileError(page, err)
+			return input.WrapFileError(page, err)
 		}
 	}
 	b := a.console().NewBar()
@@ -138,7 +138,7 @@ func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) er
 		return err
 	}
 	if page != "" {
-		if err := writePage(page, r.Page()); err != nil {
+		if err := writeHTMLFileAtomically(page, r.ChartPage()); err != nil {
 			return err
 		}
 	}

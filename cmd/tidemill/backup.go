@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 )
 
-func newBackup(a *app) *cobra.Command {
+func newBackupCommand(a *app) *cobra.Command {
 	var p connect.Target
 	var stream, store string
 	cmd := &cobra.Command{
@@ -41,8 +41,8 @@ must host the object store (role stream); otherwise name the store with --store.
 			})
 		},
 	}
-	targetFlags(cmd, &p)
-	streamFlags(cmd, &p, &stream)
+	addTargetNodeFlags(cmd, &p)
+	addStreamFlags(cmd, &p, &stream)
 	cmd.Flags().StringVar(&store, "store", "", "URL of the object store (default: that of the node)")
 	return cmd
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/tidemill/tidemill/bench"
 )
 
-func newBench(a *app) *cobra.Command {
+func newBenchCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
 		Short: "Run benchmarks and fault-injection tests",
@@ -17,9 +17,9 @@ func newBench(a *app) *cobra.Command {
 		Args: argCountValidator(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newBenchAll(a), newBenchStream(a), newBenchPS(a), newBenchKernel(a), newBenchSnapshot(a), newBenchServe(a), newBenchSwap(a), newBenchOverload(a), newBenchFreshness(a), newBenchScale(a), newBenchNetwork(a), newBenchLarge(a), newBenchPeers(a), newBenchQuality(a))
-	cmd.AddCommand(newBenchChaos(a), newBenchDisk(a), newBenchRecovery(a), newBenchStaleness(a), newBenchTrain(a), newBenchGate(a), newBenchIdle(a))
-	cmd.AddCommand(newBenchJobs(a), newBenchBackup(a), newBenchPartitions(a), newBenchSequencer(a), newBenchLearn(a))
+	cmd.AddCommand(newBenchAllCommand(a), newBenchStreamCommand(a), newBenchPSCommand(a), newBenchKernelCommand(a), newBenchSnapshotCommand(a), newBenchServeCommand(a), newBenchSwapCommand(a), newBenchOverloadCommand(a), newBenchFreshnessCommand(a), newBenchScaleCommand(a), newBenchNetworkCommand(a), newBenchLargeCommand(a), newBenchPeersCommand(a), newBenchQualityCommand(a))
+	cmd.AddCommand(newBenchChaosCommand(a), newBenchDiskCommand(a), newBenchRecoveryCommand(a), newBenchStalenessCommand(a), newBenchTrainCommand(a), newBenchGateCommand(a), newBenchIdleCommand(a))
+	cmd.AddCommand(newBenchJobsCommand(a), newBenchBackupCommand(a), newBenchPartitionsCommand(a), newBenchSequencerCommand(a), newBenchLearnCommand(a))
 	return cmd
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 )
 
-func newBenchChaos(a *app) *cobra.Command {
+func newBenchChaosCommand(a *app) *cobra.Command {
 	var (
 		seconds, runs, rate int
 		seed                uint64
@@ -144,7 +144,7 @@ func printChaos(w io.Writer, r *bench.ChaosResult) {
 	}
 }
 
-func newBenchRecovery(a *app) *cobra.Command {
+func newBenchRecoveryCommand(a *app) *cobra.Command {
 	var cfg bench.RecoveryConfig
 	var dir string
 	cmd := &cobra.Command{

@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
 
-func newBenchStream(a *app) *cobra.Command {
+func newBenchStreamCommand(a *app) *cobra.Command {
 	var (
 		f         benchrun.SuiteOptions
 		cfg       bench.StreamConfig
@@ -55,7 +55,7 @@ op=http post JSON lines and CSV from two clients, in requests of 1,000 rows with
 			})
 		},
 	}
-	suiteFlags(cmd, &f)
+	addBenchSuiteFlags(cmd, &f)
 	fl := cmd.Flags()
 	fl.Int64Var(&cfg.Rows, "rows", 200_000, "rows to append and read")
 	fl.IntSliceVar(&cfg.Batches, "batch", []int{512, 2048}, "rows per append and per read")
@@ -66,7 +66,7 @@ op=http post JSON lines and CSV from two clients, in requests of 1,000 rows with
 	return cmd
 }
 
-func newBenchPS(a *app) *cobra.Command {
+func newBenchPSCommand(a *app) *cobra.Command {
 	var (
 		f   benchrun.SuiteOptions
 		cfg bench.ParamsConfig
@@ -87,7 +87,7 @@ id skew. It also reports the memory per row.` + suiteOutput,
 			})
 		},
 	}
-	suiteFlags(cmd, &f)
+	addBenchSuiteFlags(cmd, &f)
 	fl := cmd.Flags()
 	fl.Int64Var(&cfg.Rows, "rows", 2_000_000, "rows in the table")
 	fl.IntSliceVar(&cfg.Dims, "dim", []int{1, 16}, "floats per row")
@@ -99,7 +99,7 @@ id skew. It also reports the memory per row.` + suiteOutput,
 	return cmd
 }
 
-func newBenchKernel(a *app) *cobra.Command {
+func newBenchKernelCommand(a *app) *cobra.Command {
 	var (
 		f      benchrun.SuiteOptions
 		cfg    bench.KernelsConfig
@@ -133,7 +133,7 @@ all copies, and the time of the copies and the kernels separately.` + suiteOutpu
 				})
 			}
 			var offered []string
-			for _, l := range kernel.Levels() {
+			for _, l := range kernel.SupportedLevels() {
 				offered = append(offered, l.String())
 			}
 			for _, name := range levels {
@@ -155,7 +155,7 @@ all copies, and the time of the copies and the kernels separately.` + suiteOutpu
 			})
 		},
 	}
-	suiteFlags(cmd, &f)
+	addBenchSuiteFlags(cmd, &f)
 	fl := cmd.Flags()
 	fl.StringSliceVar(&levels, "level", nil, "instruction sets to measure (default all that this machine supports)")
 	fl.StringVar(&device, "device", "", "cpu (default), or cuda or cuda:N for batches on a GPU")
@@ -168,7 +168,7 @@ all copies, and the time of the copies and the kernels separately.` + suiteOutpu
 	return cmd
 }
 
-func newBenchSnapshot(a *app) *cobra.Command {
+func newBenchSnapshotCommand(a *app) *cobra.Command {
 	var (
 		f   benchrun.SuiteOptions
 		cfg bench.SnapshotsConfig
@@ -189,7 +189,7 @@ same number of bytes is written to one file and flushed, as dd does.` + suiteOut
 			})
 		},
 	}
-	suiteFlags(cmd, &f)
+	addBenchSuiteFlags(cmd, &f)
 	fl := cmd.Flags()
 	fl.Int64Var(&cfg.Rows, "rows", 1_000_000, "rows of 16 floats with Adagrad's state")
 	fl.Float64Var(&cfg.Touched, "touched", 0.01, "share of the rows that change before an incremental snapshot")

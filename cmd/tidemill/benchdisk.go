@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/parse"
 )
 
-func newBenchDisk(a *app) *cobra.Command {
+func newBenchDiskCommand(a *app) *cobra.Command {
 	var (
 		cfg        bench.SmallDiskConfig
 		seconds    int

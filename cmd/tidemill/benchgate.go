@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/gatebench"
 )
 
-func newBenchGate(a *app) *cobra.Command {
+func newBenchGateCommand(a *app) *cobra.Command {
 	var (
 		cfg  bench.GateConfig
 		line bool
@@ -53,11 +53,11 @@ print only the first table.`,
 				return tidemill.Invalid("--streams and --candidates are for the first table, --rows and --data for the others", "run the command once with --line and once without")
 			}
 			if !line {
-				if err := a.benchProof(cmd.Context(), cfg); err != nil || a.json || narrowed {
+				if err := a.benchNotWorseGate(cmd.Context(), cfg); err != nil || a.json || narrowed {
 					return err
 				}
 			}
-			return a.benchLine(cmd.Context(), cfg, rows, data)
+			return a.benchLineGate(cmd.Context(), cfg, rows, data)
 		},
 	}
 	f := cmd.Flags()
@@ -72,8 +72,8 @@ print only the first table.`,
 	return cmd
 }
 
-// benchProof measures the gate that tests single versions (gate.prove: not_worse).
-func (a *app) benchProof(ctx context.Context, cfg bench.GateConfig) error {
+// benchNotWorseGate measures the gate that tests single versions (gate.prove: not_worse).
+func (a *app) benchNotWorseGate(ctx context.Context, cfg bench.GateConfig) error {
 	results, err := bench.Gate(ctx, cfg)
 	if err != nil {
 		return err
@@ -91,8 +91,8 @@ func (a *app) benchProof(ctx context.Context, cfg bench.GateConfig) error {
 	})
 }
 
-// benchLine measures the default gate, which evaluates a job's sequence of versions as a whole.
-func (a *app) benchLine(ctx context.Context, cfg bench.GateConfig, rows int, data string) (err error) {
+// benchLineGate measures the default gate, which evaluates a job's sequence of versions as a whole.
+func (a *app) benchLineGate(ctx context.Context, cfg bench.GateConfig, rows int, data string) (err error) {
 	var out struct {
 		Steady     []gatebench.SteadyResult    `json:"steady"`
 		Cases      []gatebench.BacktestResult  `json:"cases"`

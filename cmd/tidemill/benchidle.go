@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/patherr"
 )
 
-func newBenchIdle(a *app) *cobra.Command {
+func newBenchIdleCommand(a *app) *cobra.Command {
 	var cfg bench.IdleConfig
 	var dir, profile, memory string
 	cmd := &cobra.Command{

@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/benchrun"
 )
 
-func newBenchLarge(a *app) *cobra.Command {
+func newBenchLargeCommand(a *app) *cobra.Command {
 	var (
 		f   benchrun.SuiteOptions
 		cfg bench.LargeConfig
@@ -35,7 +35,7 @@ A million rows of 16 floats need about 0.5 GB of memory and 0.5 GB of disk.` + s
 			})
 		},
 	}
-	suiteFlags(cmd, &f)
+	addBenchSuiteFlags(cmd, &f)
 	fl := cmd.Flags()
 	_ = fl.MarkHidden("runs") // --runs does not apply, because each table size runs once
 	fl.Int64SliceVar(&cfg.Rows, "rows", nil, "sizes of the embedding table (default 2000000,20000000)")

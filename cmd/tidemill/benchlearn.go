@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
 
-func newBenchLearn(a *app) *cobra.Command {
+func newBenchLearnCommand(a *app) *cobra.Command {
 	var (
 		f   benchrun.SuiteOptions
 		cfg learnbench.Config
@@ -37,7 +37,7 @@ rows that follow those of the file. pip installs the other systems from its conf
 				return err
 			}
 			if slices.ContainsFunc(cfg.Systems, func(s string) bool { return s != learnbench.Own }) {
-				if cfg.Venv, err = benchrun.PeersVenv(cfg.Venv); err != nil {
+				if cfg.Venv, err = benchrun.PeersVenvDir(cfg.Venv); err != nil {
 					return err
 				}
 			}
@@ -49,12 +49,12 @@ rows that follow those of the file. pip installs the other systems from its conf
 			})
 		},
 	}
-	suiteFlags(cmd, &f)
+	addBenchSuiteFlags(cmd, &f)
 	fl := cmd.Flags()
 	fl.Int64Var(&cfg.Rows, "rows", 1_000_000, "rows of clicks")
 	fl.StringSliceVar(&cfg.Tables, "tables", []string{"clicks", "reviews", "catalog"}, "tables to learn")
 	fl.StringSliceVar(&cfg.Formats, "formats", []string{"csv", "parquet"}, "formats of the files")
-	fl.StringSliceVar(&cfg.Systems, "only", learnbench.Systems(), "systems to measure")
+	fl.StringSliceVar(&cfg.Systems, "only", learnbench.SystemNames(), "systems to measure")
 	fl.StringVar(&cfg.Venv, "venv", "", "Python environment for the peers, kept between runs (default tidemill/peers in the user's cache directory)")
 	fl.StringVar(&cfg.Python, "python", "", "Python interpreter that creates the environment (default the first found of 3.11 to 3.13)")
 	_ = cmd.MarkFlagDirname("venv")

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/benchrun"
 )
 
-func newBenchNetwork(a *app) *cobra.Command {
+func newBenchNetworkCommand(a *app) *cobra.Command {
 	var (
 		f   benchrun.SuiteOptions
 		cfg bench.NetworkConfig
@@ -41,21 +41,21 @@ missing.` + suiteOutput,
 				}
 			}
 			if slices.Contains(cfg.Tables, "peers") || len(cfg.Tables) == 0 && !cfg.Quick {
-				if cfg.Venv, err = benchrun.PeersVenv(cfg.Venv); err != nil {
+				if cfg.Venv, err = benchrun.PeersVenvDir(cfg.Venv); err != nil {
 					return err
 				}
 			}
 			if cmd.Flags().Changed("runs") {
 				cfg.Runs = f.Runs
 			}
-			cfg.Compared = func(part []bench.PeerResult) { printPeers(a.err, part) }
+			cfg.Compared = func(part []bench.PeerResult) { printPeerComparison(a.err, part) }
 			return a.runBenchmark(&f, func(dir string) (*report.Report, error) {
 				cfg.Dir, cfg.Seed, cfg.Events = dir, f.Seed, a.printBenchEvent
 				return bench.Network(cmd.Context(), cfg)
 			})
 		},
 	}
-	suiteFlags(cmd, &f)
+	addBenchSuiteFlags(cmd, &f)
 	fl := cmd.Flags()
 	fl.Lookup("runs").Usage = "speed: repetitions of each measurement"
 	fl.StringSliceVar(&cfg.Tables, "tables", nil, "measurements: trips, speed, young, peers (default all)")

@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/edition"
 )
 
-func newBenchPartitions(a *app) *cobra.Command {
+func newBenchPartitionsCommand(a *app) *cobra.Command {
 	var cfg bench.PartitionsConfig
 	cmd := &cobra.Command{
 		Use:   "partitions",
@@ -51,10 +51,10 @@ every round.`,
 				return err
 			}
 			if !a.json {
-				partitionsTable(a.out, all, &cfg)
+				writePartitionsTable(a.out, all, &cfg)
 				return nil
 			}
-			return printEach(a, all)
+			return printJSONLines(a, all)
 		},
 	}
 	f := cmd.Flags()
@@ -70,8 +70,8 @@ every round.`,
 	return cmd
 }
 
-// partitionsTable writes results as Markdown, with a column for each number of partitions.
-func partitionsTable(w io.Writer, all []bench.PartitionsResult, cfg *bench.PartitionsConfig) {
+// writePartitionsTable writes results as Markdown, with a column for each number of partitions.
+func writePartitionsTable(w io.Writer, all []bench.PartitionsResult, cfg *bench.PartitionsConfig) {
 	partitions := cfg.Partitions
 	fmt.Fprintf(w, "Progressive loss divided by that of one partition: %s rows of Elec2, rules %d. * marks the digest of one partition.\n\n", display.Count(all[0].Rows), all[0].Rules)
 	fmt.Fprint(w, "| arrival | layout | model | loss with 1 |")
@@ -98,7 +98,7 @@ func partitionsTable(w io.Writer, all []bench.PartitionsResult, cfg *bench.Parti
 	fmt.Fprintln(w)
 }
 
-func newBenchSequencer(a *app) *cobra.Command {
+func newBenchSequencerCommand(a *app) *cobra.Command {
 	var (
 		f   benchrun.SuiteOptions
 		cfg bench.SequencerConfig
@@ -119,7 +119,7 @@ needs train.order: off.` + suiteOutput,
 			})
 		},
 	}
-	suiteFlags(cmd, &f)
+	addBenchSuiteFlags(cmd, &f)
 	fl := cmd.Flags()
 	fl.Int64Var(&cfg.Rows, "rows", 500_000, "rows in the topic")
 	fl.IntSliceVar(&cfg.Partitions, "partitions", []int{8, 256}, "numbers of partitions")

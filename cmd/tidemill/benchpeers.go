@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
 
-func newBenchPeers(a *app) *cobra.Command {
+func newBenchPeersCommand(a *app) *cobra.Command {
 	var (
 		f   benchrun.SuiteOptions
 		cfg bench.PeersConfig
@@ -51,7 +51,7 @@ Use --only to leave it out.`,
 			if cfg.Binary, err = benchrun.Executable(); err != nil {
 				return err
 			}
-			if cfg.Venv, err = benchrun.PeersVenv(cfg.Venv); err != nil {
+			if cfg.Venv, err = benchrun.PeersVenvDir(cfg.Venv); err != nil {
 				return err
 			}
 			var results []bench.PeerResult
@@ -60,9 +60,9 @@ Use --only to leave it out.`,
 			if a.json {
 				table = a.err
 			}
-			cfg.Compared = func(part []bench.PeerResult) { printPeers(table, part) }
+			cfg.Compared = func(part []bench.PeerResult) { printPeerComparison(table, part) }
 			plain := *a
-			plain.json, plain.out = false, io.Discard // suppress the suite's output, because printPeers prints the results
+			plain.json, plain.out = false, io.Discard // suppress the suite's output, because printPeerComparison prints the results
 			err = plain.runBenchmark(&f, func(dir string) (*report.Report, error) {
 				cfg.Dir, cfg.Seed, cfg.Events, cfg.NewParquet = dir, f.Seed, a.printBenchEvent, parquet.NewWriter
 				var r *report.Report
@@ -89,7 +89,7 @@ Use --only to leave it out.`,
 			return a.printJSON(results)
 		},
 	}
-	suiteFlags(cmd, &f)
+	addBenchSuiteFlags(cmd, &f)
 	_ = cmd.Flags().MarkHidden("runs")
 	fl := cmd.Flags()
 	fl.StringSliceVar(&cfg.Models, "models", bench.PeerModels(), "models to compare")
@@ -111,8 +111,8 @@ func addVenvFlags(cmd *cobra.Command, venv, python *string) {
 	_ = cmd.MarkFlagDirname("venv")
 }
 
-// printPeers prints the results of a comparison as text.
-func printPeers(w io.Writer, results []bench.PeerResult) {
+// printPeerComparison prints the results of a comparison as text.
+func printPeerComparison(w io.Writer, results []bench.PeerResult) {
 	last := ""
 	for _, r := range results {
 		if group, _, _ := strings.Cut(r.Workload, "/op="); group != last {

@@ -18,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
 
-func newBenchQuality(a *app) *cobra.Command {
+func newBenchQualityCommand(a *app) *cobra.Command {
 	var cfg bench.QualityConfig
 	cmd := &cobra.Command{
 		Use:   "quality [FILE --label COLUMN]",
@@ -92,7 +92,7 @@ package index.`,
 			} else if _, err := exec.LookPath(cfg.Binary); err != nil {
 				return tidemill.Invalid("--binary %s cannot be run", "give the path of a tidemill program", cfg.Binary)
 			}
-			if cfg.Venv, err = benchrun.PeersVenv(cfg.Venv); err != nil {
+			if cfg.Venv, err = benchrun.PeersVenvDir(cfg.Venv); err != nil {
 				return err
 			}
 			if cfg.Dir, err = os.MkdirTemp("", "tidemill-quality"); err != nil {
@@ -114,13 +114,13 @@ package index.`,
 			return a.printResult(results, func(w io.Writer) {
 				streams := slices.Contains(cfg.Protocols, "stream")
 				if !streams || len(cfg.Protocols) > 1 {
-					printQuality(w, results)
+					printQualityTable(w, results)
 					if streams {
 						fmt.Fprintln(w)
 					}
 				}
 				if streams {
-					printQualityStreams(w, results)
+					printOnlineQualityTable(w, results)
 				}
 			})
 		},

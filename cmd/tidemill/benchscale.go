@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/benchrun"
 )
 
-func newBenchScale(a *app) *cobra.Command {
+func newBenchScaleCommand(a *app) *cobra.Command {
 	var (
 		f   benchrun.SuiteOptions
 		cfg bench.ScaleConfig
@@ -39,7 +39,7 @@ each process, and name what bounds each rate. The jobs are plain, with windows, 
 			})
 		},
 	}
-	suiteFlags(cmd, &f)
+	addBenchSuiteFlags(cmd, &f)
 	fl := cmd.Flags()
 	fl.StringVar(&cfg.Model, "model", tidemill.DeepFM, strings.Join(bench.ClicksModels(), " or "))
 	fl.IntSliceVar(&cfg.Hidden, "hidden", nil, "widths of deepfm's layers (default 1024,512, and a job's in projections)")

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/parse"
 )
 
-func newBenchServe(a *app) *cobra.Command {
+func newBenchServeCommand(a *app) *cobra.Command {
 	var (
 		f   benchrun.SuiteOptions
 		cfg bench.ServeConfig
@@ -33,7 +33,7 @@ response before it sends the next request. Clients and server share the machine.
 			})
 		},
 	}
-	suiteFlags(cmd, &f)
+	addBenchSuiteFlags(cmd, &f)
 	fl := cmd.Flags()
 	fl.StringVar(&cfg.Model, "model", tidemill.Logistic, strings.Join(bench.ClicksModels(), " or "))
 	fl.Int64Var(&cfg.Rows, "rows", 100_000, "rows that the model is trained on")
@@ -43,7 +43,7 @@ response before it sends the next request. Clients and server share the machine.
 	return cmd
 }
 
-func newBenchSwap(a *app) *cobra.Command {
+func newBenchSwapCommand(a *app) *cobra.Command {
 	var (
 		f    benchrun.SuiteOptions
 		cfg  bench.SwapConfig
@@ -76,7 +76,7 @@ its version.` + suiteOutput,
 			})
 		},
 	}
-	suiteFlags(cmd, &f)
+	addBenchSuiteFlags(cmd, &f)
 	_ = cmd.Flags().MarkHidden("runs")
 	fl := cmd.Flags()
 	fl.DurationVar(&cfg.Lasts, "lasts", 15*time.Second, "how long clients send requests")
@@ -88,7 +88,7 @@ its version.` + suiteOutput,
 	return cmd
 }
 
-func newBenchOverload(a *app) *cobra.Command {
+func newBenchOverloadCommand(a *app) *cobra.Command {
 	var (
 		f   benchrun.SuiteOptions
 		cfg bench.OverloadConfig
@@ -110,7 +110,7 @@ model are tested.` + suiteOutput,
 			})
 		},
 	}
-	suiteFlags(cmd, &f)
+	addBenchSuiteFlags(cmd, &f)
 	_ = cmd.Flags().MarkHidden("runs")
 	fl := cmd.Flags()
 	fl.DurationVar(&cfg.Lasts, "lasts", 5*time.Second, "duration of each measurement")
@@ -118,7 +118,7 @@ model are tested.` + suiteOutput,
 	return cmd
 }
 
-func newBenchFreshness(a *app) *cobra.Command {
+func newBenchFreshnessCommand(a *app) *cobra.Command {
 	var (
 		f   benchrun.SuiteOptions
 		cfg bench.FreshnessConfig
@@ -148,7 +148,7 @@ which --stream-rate rows count as one second.` + suiteOutput,
 			})
 		},
 	}
-	suiteFlags(cmd, &f)
+	addBenchSuiteFlags(cmd, &f)
 	_ = cmd.Flags().MarkHidden("runs")
 	fl := cmd.Flags()
 	fl.Float64Var(&cfg.Drift, "drift", 0.9, "share of the feature effects that drift, above 0 and at most 1")

@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/demo"
 )
 
-func newBenchStaleness(a *app) *cobra.Command {
+func newBenchStalenessCommand(a *app) *cobra.Command {
 	cfg := bench.StalenessConfig{}
 	cmd := &cobra.Command{
 		Use:   "staleness",
@@ -63,7 +63,7 @@ served, and the only snapshot is taken at the end.`,
 				return err
 			}
 			if !a.json {
-				stalenessTable(a.out, all)
+				writeStalenessTable(a.out, all)
 			}
 			return failed
 		},
@@ -79,8 +79,8 @@ served, and the only snapshot is taken at the end.`,
 	return cmd
 }
 
-// stalenessTable writes results as Markdown.
-func stalenessTable(w io.Writer, all []bench.StalenessResult) {
+// writeStalenessTable writes results as Markdown.
+func writeStalenessTable(w io.Writer, all []bench.StalenessResult) {
 	data := ""
 	for _, r := range all {
 		if r.Data != data {

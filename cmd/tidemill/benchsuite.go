@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/benchrun"
 )
 
-// suiteFlags adds the flags that all benchmarks of the suite have.
-func suiteFlags(cmd *cobra.Command, f *benchrun.SuiteOptions) {
+// addBenchSuiteFlags adds the flags that all benchmarks of the suite have.
+func addBenchSuiteFlags(cmd *cobra.Command, f *benchrun.SuiteOptions) {
 	fl := cmd.Flags()
 	fl.StringVar(&f.Dir, "dir", "", "directory on the disk to measure; files written there are removed afterwards (default the temporary directory)")
 	fl.StringVar(&f.HTML, "html", "", "write a self-contained HTML report with plots to this file")
@@ -38,7 +38,7 @@ const suiteOutput = `
 The output is Go benchmark lines, which benchstat reads. With --json it is one object; --html writes
 a page with plots.`
 
-func newBenchAll(a *app) *cobra.Command {
+func newBenchAllCommand(a *app) *cobra.Command {
 	var (
 		f     benchrun.SuiteOptions
 		quick bool
@@ -67,7 +67,7 @@ and ends within a minute; it only checks that the benchmarks work.` + suiteOutpu
 			})
 		},
 	}
-	suiteFlags(cmd, &f)
+	addBenchSuiteFlags(cmd, &f)
 	fl := cmd.Flags()
 	fl.BoolVar(&quick, "quick", false, "use tiny sizes, to check within a minute that the benchmarks work")
 	fl.StringSliceVar(&only, "only", nil, "run only these benchmarks: "+strings.Join(bench.SuiteNames(), ", "))

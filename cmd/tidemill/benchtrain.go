@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
 
-func newBenchTrain(a *app) *cobra.Command {
+func newBenchTrainCommand(a *app) *cobra.Command {
 	var (
 		cfg             bench.TrainConfig
 		job             bench.ClicksJobConfig

@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-func newCerts(a *app) *cobra.Command {
+func newCertsCommand(a *app) *cobra.Command {
 	cfg := rpc.CertConfig{}
 	var days int
 	cmd := &cobra.Command{
@@ -47,13 +47,13 @@ this key can sign a certificate for any role.`,
 			cfg.Life = time.Duration(days) * 24 * time.Hour
 			made, err := rpc.MakeCerts(cfg)
 			if errors.Is(err, tidemill.ErrExists) {
-				return start.RefusedError{Err: err}
+				return start.InvalidSettingError{Err: err}
 			}
 			if err != nil {
 				return err
 			}
 			if a.json {
-				return printEach(a, made)
+				return printJSONLines(a, made)
 			}
 			showCerts(a.textWriter(), made)
 			return nil

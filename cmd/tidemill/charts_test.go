@@ -160,14 +160,14 @@ func (n *liveNode) lastValues(model string, want map[string]string) {
 	}
 	var at [2]tidemill.Version
 	for i := range at {
-		if at[i], err = registry.ReadVersionRecord(n.ctx, n.Bucket(), model, last[len(last)-2+i]); err != nil {
+		if at[i], err = registry.ReadVersionMetadata(n.ctx, n.Bucket(), model, last[len(last)-2+i]); err != nil {
 			n.t.Fatal(err)
 		}
 	}
 	since := at[0].Created.UnixMilli()
 	if model == "churn" {
 		since = at[1].Watermark
-		conn, err := rpc.Dial(n.Info().RPC, rpc.ClientConfig{Protocols: node.DefaultProtocols()})
+		conn, err := rpc.Dial(n.Info().RPC, rpc.ClientConfig{Protocols: node.SupportedProtocolVersions()})
 		if err != nil {
 			n.t.Fatal(err)
 		}

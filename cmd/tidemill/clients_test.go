@@ -50,7 +50,7 @@ func TestClients(t *testing.T) {
 	t.Run("curl", func(t *testing.T) { testCurl(t, n, cases) })
 	t.Run("browser", func(t *testing.T) {
 		if os.Getenv("TIDEMILL_REQUIRE_CLIENTS") != "1" {
-			testrun.OnlyLong(t, "a browser takes seconds to start")
+			testrun.SkipUnlessLong(t, "a browser takes seconds to start")
 		}
 		testPage(t, n, "intrusion")
 	})

@@ -9,14 +9,14 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// dataDirFlag adds --data-dir. The default is resolved at run time, so that the help text is the same for every user.
-func dataDirFlag(cmd *cobra.Command, dir *string, what string) {
+// addDataDirFlag adds --data-dir. The default is resolved at run time, so that the help text is the same for every user.
+func addDataDirFlag(cmd *cobra.Command, dir *string, what string) {
 	cmd.Flags().StringVar(dir, "data-dir", "", what+` (default: $TIDEMILL_DATA_DIR, else "tidemill" in the user's configuration folder, else ./tidemill-data)`)
 	_ = cmd.MarkFlagDirname("data-dir")
 }
 
-// securityFlags adds the TLS flags.
-func securityFlags(cmd *cobra.Command, s *rpc.Security) {
+// addTLSFlags adds the TLS flags.
+func addTLSFlags(cmd *cobra.Command, s *rpc.Security) {
 	f := cmd.Flags()
 	f.StringVar(&s.Cert, "tls-cert", "", "PEM file of this process's certificate")
 	f.StringVar(&s.Key, "tls-key", "", "PEM file of the key for --tls-cert")
@@ -27,9 +27,9 @@ func securityFlags(cmd *cobra.Command, s *rpc.Security) {
 	}
 }
 
-// accessFlags adds the flags for authenticating to an external stream. They name files rather than secrets, because a
+// addStreamAuthFlags adds the flags for authenticating to an external stream. They name files rather than secrets, because a
 // command line is visible to other users.
-func accessFlags(cmd *cobra.Command, a *broker.Access) {
+func addStreamAuthFlags(cmd *cobra.Command, a *broker.Access) {
 	f := cmd.Flags()
 	f.StringVar(&a.User, "stream-user", "", "user name for the stream, with --stream-password-file")
 	f.StringVar(&a.PasswordFile, "stream-password-file", "", "file that holds the password for --stream-user")
@@ -46,23 +46,23 @@ func accessFlags(cmd *cobra.Command, a *broker.Access) {
 	}
 }
 
-// streamFlags adds --stream-url and the flags for authenticating to the stream.
-func streamFlags(cmd *cobra.Command, p *connect.Target, url *string) {
+// addStreamFlags adds --stream-url and the flags for authenticating to the stream.
+func addStreamFlags(cmd *cobra.Command, p *connect.Target, url *string) {
 	cmd.Flags().StringVar(url, "stream-url", "", "nats://HOST:PORT of the stream; separate several servers with commas (default: that of the node in --data-dir)")
 	groupFlags(cmd, natsGroup, "stream-url")
-	accessFlags(cmd, &p.Access)
+	addStreamAuthFlags(cmd, &p.Access)
 }
 
-// targetFlags adds the flags that select a node.
-func targetFlags(cmd *cobra.Command, p *connect.Target) {
+// addTargetNodeFlags adds the flags that select a node.
+func addTargetNodeFlags(cmd *cobra.Command, p *connect.Target) {
 	cmd.Flags().StringVar(&p.Server, "server", "", "RPC address of any node, HOST:PORT (default: that of the node in --data-dir, else "+node.DefaultRPC+")")
-	dataDirFlag(cmd, &p.DataDir, "data directory of a local node, from which its address is read")
+	addDataDirFlag(cmd, &p.DataDir, "data directory of a local node, from which its address is read")
 	groupFlags(cmd, serverGroup, "server", "data-dir")
-	securityFlags(cmd, &p.Security)
+	addTLSFlags(cmd, &p.Security)
 }
 
-// completeModel returns a function that completes a command's first argument with the names of the cluster's jobs.
-func completeModel(p *connect.Target) cobra.CompletionFunc {
+// jobNameCompleter returns a function that completes a command's first argument with the names of the cluster's jobs.
+func jobNameCompleter(p *connect.Target) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, given []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(given) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
@@ -71,10 +71,10 @@ func completeModel(p *connect.Target) cobra.CompletionFunc {
 	}
 }
 
-// streamTargetFlags adds the flags of a command that connects only to the stream.
-func streamTargetFlags(cmd *cobra.Command, p *connect.Target, url *string) {
-	streamFlags(cmd, p, url)
-	dataDirFlag(cmd, &p.DataDir, "data directory of a local node, from which its stream's address is read")
+// addStreamOnlyFlags adds the flags of a command that connects only to the stream.
+func addStreamOnlyFlags(cmd *cobra.Command, p *connect.Target, url *string) {
+	addStreamFlags(cmd, p, url)
+	addDataDirFlag(cmd, &p.DataDir, "data directory of a local node, from which its stream's address is read")
 	groupFlags(cmd, serverGroup, "data-dir")
-	securityFlags(cmd, &p.Security)
+	addTLSFlags(cmd, &p.Security)
 }

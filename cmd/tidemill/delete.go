@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-func newDelete(a *app) *cobra.Command {
+func newDeleteCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "delete",
 		Short:   "Delete a topic, a job or a model",
@@ -27,12 +27,12 @@ func newDelete(a *app) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newDeleteTopic(a), newDeleteJobOrModel(a, jobs.DeletesJob, `Delete a job that has ended, with its snapshots, savepoints and dead letters. The command lists what
+	cmd.AddCommand(newDeleteTopicCommand(a), newDeleteJobOrModelCommand(a, jobs.DeletesJob, `Delete a job that has ended, with its snapshots, savepoints and dead letters. The command lists what
 it will delete and asks for confirmation.
 
 The model and its versions remain and keep serving, but they can no longer be rebuilt. No new job
 can warm-start from the deleted job.`),
-		newDeleteJobOrModel(a, jobs.DeletesModel, `Delete all versions of a model and the gate's decisions on them. The model is no longer served. The
+		newDeleteJobOrModelCommand(a, jobs.DeletesModel, `Delete all versions of a model and the gate's decisions on them. The model is no longer served. The
 command lists what it will delete and asks for confirmation.
 
 The job that trains the model must have ended. Later versions continue the numbering of the deleted
@@ -40,8 +40,8 @@ ones.`))
 	return cmd
 }
 
-// newDeleteJobOrModel returns the command "delete job" or "delete model", depending on kind.
-func newDeleteJobOrModel(a *app, kind, long string) *cobra.Command {
+// newDeleteJobOrModelCommand returns the command "delete job" or "delete model", depending on kind.
+func newDeleteJobOrModelCommand(a *app, kind, long string) *cobra.Command {
 	var (
 		p   connect.Target
 		yes bool
@@ -82,9 +82,9 @@ func newDeleteJobOrModel(a *app, kind, long string) *cobra.Command {
 			})
 		},
 	}
-	targetFlags(cmd, &p)
+	addTargetNodeFlags(cmd, &p)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
-	cmd.ValidArgsFunction = completeModel(&p)
+	cmd.ValidArgsFunction = jobNameCompleter(&p)
 	return cmd
 }
 
@@ -111,7 +111,7 @@ func describeDeletion(d jobs.Deletion) string {
 	return fmt.Sprintf("%s (%.1f MiB)", s, float64(d.Bytes)/(1<<20))
 }
 
-func newDeleteTopic(a *app) *cobra.Command {
+func newDeleteTopicCommand(a *app) *cobra.Command {
 	var (
 		p   connect.Target
 		url string
@@ -149,8 +149,8 @@ and snapshots still hold some of its rows, until you delete the models and jobs 
 			})
 		},
 	}
-	targetFlags(cmd, &p)
-	streamFlags(cmd, &p, &url)
+	addTargetNodeFlags(cmd, &p)
+	addStreamFlags(cmd, &p, &url)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/patherr"
 )
 
-func newDemo(a *app) *cobra.Command {
+func newDemoCommand(a *app) *cobra.Command {
 	var (
 		exit       bool
 		rows, rate int
@@ -60,7 +60,7 @@ example in a script, the demo exits after the last event unless you pass --exit=
 					return err
 				}
 			}
-			_, width := terminal(a.out)
+			_, width := terminalFileAndWidth(a.out)
 			if !cmd.Flags().Changed("exit") {
 				exit = width == 0 // without a terminal, no user could press Ctrl-C
 			}
@@ -93,7 +93,7 @@ func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) 
 	if a.json {
 		out = a.err
 	}
-	s := newScreen(out, cfg)
+	s := newDemoScreen(out, cfg)
 	cfg.Progress, cfg.Decided = s.showProgress, s.showDecision
 	shown := false
 	cfg.Ended = func(ctx context.Context, n *node.Node, r *demo.Result) error {
@@ -105,7 +105,7 @@ func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) 
 		if exit {
 			return nil
 		}
-		showNextSteps(display.Rewriter{W: out, Rewrite: a.commands.rewrite}, r)
+		showNextSteps(display.RewritingWriter{W: out, Rewrite: a.commands.rewrite}, r)
 		<-ctx.Done()
 		return nil
 	}

@@ -41,12 +41,12 @@ type demoScreen struct {
 	over      bool
 }
 
-func newScreen(w io.Writer, cfg demo.Config) *demoScreen {
+func newDemoScreen(w io.Writer, cfg demo.Config) *demoScreen {
 	s := &demoScreen{w: w, total: cfg.Workload.Rows, name: cfg.Workload.Name, what: cfg.Workload.What, counts: map[string]int{}}
 	if cfg.Rows > 0 {
 		s.total = min(s.total, cfg.Rows)
 	}
-	if f, width := terminal(w); f != nil {
+	if f, width := terminalFileAndWidth(w); f != nil {
 		s.w, s.width = f, width
 	} else {
 		fmt.Fprintf(w, "%s: %s\n", s.name, s.what)
@@ -91,7 +91,7 @@ func (s *demoScreen) showDecision(d tidemill.Decision) {
 	if s.width > 0 {
 		s.draw()
 	} else {
-		fmt.Fprintf(s.w, "  version %d is %s: %s\n", d.Version, d.Decision, briefReason(d))
+		fmt.Fprintf(s.w, "  version %d is %s: %s\n", d.Version, d.Decision, briefDecisionReason(d))
 	}
 }
 
@@ -130,7 +130,7 @@ func (s *demoScreen) draw() {
 		line := ""
 		if i < len(s.decisions) {
 			d := s.decisions[i]
-			line = fmt.Sprintf("    %-5s %-10s %s", display.Version(d.Version), d.Decision, display.EscapeCell(briefReason(d)))
+			line = fmt.Sprintf("    %-5s %-10s %s", display.Version(d.Version), d.Decision, display.EscapeCell(briefDecisionReason(d)))
 		}
 		lines = append(lines, line)
 	}
@@ -149,9 +149,9 @@ func (s *demoScreen) draw() {
 	fmt.Fprint(s.w, b.String())
 }
 
-// briefReason returns the losses on which the gate published a version, or the reason for any other decision.
-func briefReason(d tidemill.Decision) string {
-	v := gateLosses(d.Evidence)
+// briefDecisionReason returns the losses on which the gate published a version, or the reason for any other decision.
+func briefDecisionReason(d tidemill.Decision) string {
+	v := baselineCheckValues(d.Evidence)
 	if v == nil || d.Decision != tidemill.Published || d.Provisional {
 		return d.Reason
 	}

@@ -19,7 +19,7 @@ func TestScreen(t *testing.T) {
 		t.Fatal(err)
 	}
 	var out bytes.Buffer
-	s := newScreen(io.Discard, demo.Config{Workload: w})
+	s := newDemoScreen(io.Discard, demo.Config{Workload: w})
 	s.w, s.width = &out, 60
 	for i := range 3 {
 		s.showProgress(demo.Progress{Elapsed: time.Duration(i) * time.Second, Status: jobs.Status{Examples: int64(i) * 9000}})

@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/doctor"
 )
 
-func newDoctor(a *app) *cobra.Command {
+func newDoctorCommand(a *app) *cobra.Command {
 	var p connect.Target
 	cmd := &cobra.Command{
 		Use:   "doctor",
@@ -49,7 +49,7 @@ Each check reports ok, warn or fail, with a remedy. The exit code is 1 if a chec
 			return nil
 		},
 	}
-	targetFlags(cmd, &p)
+	addTargetNodeFlags(cmd, &p)
 	return cmd
 }
 

@@ -22,7 +22,7 @@ import (
 // Training jobs and pipes (SQL jobs that fill a topic) that an earlier release started keep running after an upgrade to
 // this program, and after a downgrade back to that release.
 func TestDowngrade(t *testing.T) {
-	testrun.OnlyLong(t, "it builds earlier releases from the git history")
+	testrun.SkipUnlessLong(t, "it builds earlier releases from the git history")
 	for _, commit := range []string{"fa0ba31", "abc007f", "32a3f23"} {
 		t.Run(commit, func(t *testing.T) { downgrade(t, releaseProgram(t, commit)) })
 	}

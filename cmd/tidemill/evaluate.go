@@ -22,9 +22,9 @@ type evaluateFlags struct {
 
 func (f *evaluateFlags) add(cmd *cobra.Command) {
 	p := &f.rows.Target
-	targetFlags(cmd, p)
-	streamFlags(cmd, p, &f.rows.StreamURL)
-	readFlags(cmd, &f.rows.Read)
+	addTargetNodeFlags(cmd, p)
+	addStreamFlags(cmd, p, &f.rows.StreamURL)
+	addTextLayoutFlags(cmd, &f.rows.Read)
 	fl := cmd.Flags()
 	fl.StringVar(&f.rows.Serving, "serving", "", "gRPC address of a serving node, HOST:PORT (default: that of the node in --data-dir)")
 	fl.StringVar(&f.rows.Format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
@@ -35,13 +35,13 @@ func (f *evaluateFlags) add(cmd *cobra.Command) {
 	fl.Float64SliceVar(&f.precision, "precision", nil, "find the threshold with the highest recall at this precision, such as 0.9")
 	fl.Float64SliceVar(&f.recall, "recall", nil, "find the highest threshold with this recall, such as 0.8")
 	fl.Float64SliceVar(&f.share, "share", nil, "find the lowest threshold that flags at most this share of the rows, such as 0.01")
-	quantilesFlag(cmd, &f.Quantiles, "for a regression, the quantiles to measure (default: 0.025,0.1,0.9,0.975)")
+	addQuantilesFlag(cmd, &f.Quantiles, "for a regression, the quantiles to measure (default: 0.025,0.1,0.9,0.975)")
 	for _, name := range []string{"precision", "recall", "share"} {
 		fl.Lookup(name).DefValue = "" // otherwise the help would show [] as the default
 	}
 	groupFlags(cmd, inputGroup, "format")
 	groupFlags(cmd, serverGroup, "serving")
-	cmd.ValidArgsFunction = completeModel(p)
+	cmd.ValidArgsFunction = jobNameCompleter(p)
 }
 
 // check validates the flags and completes f.Options.
@@ -65,7 +65,7 @@ func (f *evaluateFlags) check(cmd *cobra.Command) error {
 	return nil
 }
 
-func newEvaluate(a *app) *cobra.Command {
+func newEvaluateCommand(a *app) *cobra.Command {
 	var f evaluateFlags
 	cmd := &cobra.Command{
 		Use:   "evaluate MODEL[@V] FILE|TOPIC",
@@ -98,7 +98,7 @@ minute for 1,000.`,
   tidemill evaluate churn@7 customers --json`,
 		Args: argCountValidator(2, 2, "MODEL[@V]", "FILE|TOPIC"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			if _, _, err := parse.ModelOrLabel(given[0]); err != nil && !exported.IsFile(given[0]) {
+			if _, _, err := parse.ModelVersionRef(given[0]); err != nil && !exported.IsFileArgument(given[0]) {
 				return err
 			}
 			if err := f.check(cmd); err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/jobrecord"
 )
 
-func newEvents(a *app) *cobra.Command {
+func newEventsCommand(a *app) *cobra.Command {
 	var p connect.Target
 	cmd := &cobra.Command{
 		Use:   "events JOB",
@@ -27,19 +27,19 @@ decisions on its newest versions.`,
 				return err
 			}
 			defer c.Close()
-			all, err := connect.CallJob(cmd.Context(), c, given[0], c.Jobs.Events)
+			all, err := connect.CallJobService(cmd.Context(), c, given[0], c.Jobs.Events)
 			if err != nil {
 				return err
 			}
 			if a.json {
-				return printEach(a, all)
+				return printJSONLines(a, all)
 			}
 			listEvents(a.textWriter(), all)
 			return nil
 		},
 	}
-	targetFlags(cmd, &p)
-	cmd.ValidArgsFunction = completeModel(&p)
+	addTargetNodeFlags(cmd, &p)
+	cmd.ValidArgsFunction = jobNameCompleter(&p)
 	return cmd
 }
 

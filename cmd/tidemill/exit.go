@@ -59,7 +59,7 @@ func exitCode(err error) int {
 	switch {
 	case err == nil:
 		return exitOK
-	case errors.Is(err, tidemill.ErrInvalid), errors.As(err, new(start.RefusedError)):
+	case errors.Is(err, tidemill.ErrInvalid), errors.As(err, new(start.InvalidSettingError)):
 		return exitBad
 	}
 	return exitFailed
@@ -67,7 +67,7 @@ func exitCode(err error) int {
 
 // printError prints err on standard error. With --json it also prints an error object on standard output.
 func (a *app) printError(err error) {
-	text := a.commands.rewrite(errtext.WithoutKind(errorMessage(err)))
+	text := a.commands.rewrite(errtext.StripErrorKinds(errorMessage(err)))
 	fmt.Fprintf(a.err, "tidemill: %s\n", strings.ReplaceAll(text, "\n", "\n  "))
 	if a.json {
 		_ = json.NewEncoder(a.out).Encode(struct {

@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-func newExplain(a *app) *cobra.Command {
+func newExplainCommand(a *app) *cobra.Command {
 	var r predict.Options
 	cmd := &cobra.Command{
 		Use:   "explain MODEL[@V]",
@@ -65,7 +65,7 @@ a text that change the prediction the most.`,
 				return err
 			}
 			if n == 0 {
-				if n, err = c.CurrentVersion(cmd.Context(), model); err != nil {
+				if n, err = c.ChampionOrNewestVersion(cmd.Context(), model); err != nil {
 					return err
 				}
 			}
@@ -73,17 +73,17 @@ a text that change the prediction the most.`,
 			if err != nil {
 				return err
 			}
-			return a.printResult(e, func(w io.Writer) { showExplanation(w, e) })
+			return a.printResult(e, func(w io.Writer) { showVersionDecision(w, e) })
 		},
 	}
-	targetFlags(cmd, &r.Target)
-	rowFlags(cmd, &r)
-	cmd.ValidArgsFunction = completeModel(&r.Target)
+	addTargetNodeFlags(cmd, &r.Target)
+	addRequestRowFlags(cmd, &r)
+	cmd.ValidArgsFunction = jobNameCompleter(&r.Target)
 	return cmd
 }
 
-// showExplanation prints the decision on a version, its origin and the evidence.
-func showExplanation(w io.Writer, e judge.Explanation) {
+// showVersionDecision prints the decision on a version, its origin and the evidence.
+func showVersionDecision(w io.Writer, e judge.Explanation) {
 	fmt.Fprintf(w, "%s, version %d: ", e.Model, e.Number)
 	switch {
 	case e.Serves && e.Provisional:
@@ -118,7 +118,7 @@ func showExplanation(w io.Writer, e judge.Explanation) {
 		display.Paragraph(w, "  ", e.Waits)
 	}
 	if c := e.Champion; c != nil {
-		text := championChange(c) + " on " + display.Time(c.At)
+		text := describeChampionChange(c) + " on " + display.Time(c.At)
 		if c.Why != "" && c.Why != e.Reason {
 			text += ": " + c.Why
 		}
@@ -146,7 +146,7 @@ func showExplanation(w io.Writer, e judge.Explanation) {
 	if e.Profile != "" {
 		row("numerics", "%s", e.Profile)
 	}
-	showChoice(w, e.Choice)
+	showInferredColumnUses(w, e.Choice)
 	if len(e.Evidence) > 0 {
 		fmt.Fprint(w, "\nEvidence\n")
 		var rows [][]string
@@ -172,8 +172,8 @@ func baselineText(values []float32) string {
 	return "the baseline (" + strings.Join(words, " ") + ")"
 }
 
-// championChange describes in words how a record changed the serving version, for example by a promotion or a rollback.
-func championChange(c *tidemill.Champion) string {
+// describeChampionChange describes in words how a record changed the serving version, for example by a promotion or a rollback.
+func describeChampionChange(c *tidemill.Champion) string {
 	switch c.Kind {
 	case registry.ChampionGate:
 		return "made champion by the gate"

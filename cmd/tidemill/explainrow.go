@@ -44,12 +44,12 @@ func (a *app) printExplainedRow(e *predict.Explanation) error {
 	}
 	display.PrintTable(a.out, nil, lines)
 	showContributions(a.out, s)
-	showWords(a.out, s.Words)
+	showWordContributions(a.out, s.Words)
 	return nil
 }
 
 // showContributions prints each column's contribution to a prediction, the base value and their sum.
-func showContributions(w io.Writer, s *predict.Summary) {
+func showContributions(w io.Writer, s *predict.ExplanationSummary) {
 	if s.Columns == nil {
 		return
 	}
@@ -70,8 +70,8 @@ func showContributions(w io.Writer, s *predict.Summary) {
 	display.Table(w, "COLUMN VALUE CONTRIBUTION", lines)
 }
 
-// showWords prints the words that change a prediction the most.
-func showWords(w io.Writer, words []predict.Term) {
+// showWordContributions prints the words that change a prediction the most.
+func showWordContributions(w io.Writer, words []predict.ScoreContribution) {
 	if len(words) == 0 {
 		return
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/modelctl"
 )
 
-func newExport(a *app) *cobra.Command {
+func newExportCommand(a *app) *cobra.Command {
 	var f modelctl.ExportOptions
 	cmd := &cobra.Command{
 		Use:   "export MODEL[@V] FILE",
@@ -38,10 +38,10 @@ when the file is loaded, and explanations compare with them. --no-probes leaves 
 			return a.printResult(out, func(w io.Writer) { showExported(w, out) })
 		},
 	}
-	targetFlags(cmd, &f.Target)
+	addTargetNodeFlags(cmd, &f.Target)
 	cmd.Flags().StringVar(&f.Store, "store", "", "URL of the object store, to read it directly (default: through the node, which must host it)")
 	cmd.Flags().BoolVar(&f.NoProbes, "no-probes", false, "leave out the version's sample of the topic's rows")
-	cmd.ValidArgsFunction = completeModel(&f.Target)
+	cmd.ValidArgsFunction = jobNameCompleter(&f.Target)
 	return cmd
 }
 

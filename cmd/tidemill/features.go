@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
 
-func newFeatures(a *app) *cobra.Command {
+func newFeaturesCommand(a *app) *cobra.Command {
 	var (
 		o      features.Options
 		format string
@@ -53,21 +53,21 @@ same name.`,
 			if err != nil {
 				return err
 			}
-			return a.printResult(r, func(w io.Writer) { showFeatures(w, r) })
+			return a.printResult(r, func(w io.Writer) { showFeatureTableSummary(w, r) })
 		},
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&o.Output, "output", "", "table to write: a name that ends in .parquet, .arrow or .csv")
-	streamTargetFlags(cmd, &o.Target, &o.StreamURL)
+	addStreamOnlyFlags(cmd, &o.Target, &o.StreamURL)
 	fl.StringVar(&format, "format", "", "format of FILE: csv, tsv, jsonl, libsvm, arrow or parquet (default: by the file's name)")
-	readFlags(cmd, &o.Read)
+	addTextLayoutFlags(cmd, &o.Read)
 	_ = cmd.MarkFlagFilename("output", "parquet", "arrow", "csv")
 	groupFlags(cmd, inputGroup, "format")
 	return cmd
 }
 
-// showFeatures prints the name and size of the written table, and the notes on its rows.
-func showFeatures(w io.Writer, r *features.Result) {
+// showFeatureTableSummary prints the name and size of the written table, and the notes on its rows.
+func showFeatureTableSummary(w io.Writer, r *features.Result) {
 	fmt.Fprintf(w, "%s: %s rows", r.Output, display.Count(r.Rows))
 	if len(r.Made) > 0 {
 		fmt.Fprintf(w, " with %s", display.EscapeCell(strings.Join(r.Made, ", ")))

@@ -135,7 +135,7 @@ func printReference(w io.Writer, text string) {
 	}
 }
 
-// newSQLTopic returns the subject of "help sql". It is no command.
-func newSQLTopic() *cobra.Command {
+// newSQLHelpTopic returns the subject of "help sql". It is no command.
+func newSQLHelpTopic() *cobra.Command {
 	return &cobra.Command{Use: "sql", Short: "The SQL of jobs and pipes", Hidden: true, Annotations: map[string]string{referenceKey: guide.SQL()}}
 }

@@ -49,7 +49,7 @@ func TestHelpFitsAndIsGrouped(t *testing.T) {
 			check(c)
 		}
 	}
-	check(newRoot(&app{}))
+	check(newRootCommand(&app{}))
 }
 
 func TestHelpOfLearnBeginsWithTheLabel(t *testing.T) {

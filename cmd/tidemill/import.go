@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-func newImport(a *app) *cobra.Command {
+func newImportCommand(a *app) *cobra.Command {
 	p, o := connect.Target{}, jobs.Import{}
 	var (
 		check   string
@@ -58,7 +58,7 @@ For several classes, give prediction_0, prediction_1 and so on, in the file's or
 			return a.printResult(out, func(w io.Writer) { showImport(w, o.File, &out) })
 		},
 	}
-	targetFlags(cmd, &p)
+	addTargetNodeFlags(cmd, &p)
 	f := cmd.Flags()
 	f.StringSliceVar(&o.Columns, "columns", nil, "input columns in order, for a file that does not name them")
 	f.StringVar(&o.Positive, "positive", "", "class in the file that corresponds to the positive label (default: the class of the same name)")

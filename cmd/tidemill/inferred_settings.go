@@ -15,9 +15,9 @@ import (
 // columnsShown is the maximum number of inferred columns that are listed individually.
 const columnsShown = 40
 
-// showChoice prints the inferred use of each column. It prints nothing if c is nil, which means that the job lists its
+// showInferredColumnUses prints the inferred use of each column. It prints nothing if c is nil, which means that the job lists its
 // features.
-func showChoice(w io.Writer, c *tidemill.Choice) {
+func showInferredColumnUses(w io.Writer, c *tidemill.Choice) {
 	if c == nil {
 		return
 	}
@@ -51,8 +51,8 @@ func showChoice(w io.Writer, c *tidemill.Choice) {
 	}
 }
 
-// minimalJobFlags adds the flags that describe a job without a job file.
-func minimalJobFlags(f *pflag.FlagSet, j *jobfile.MinimalJob) {
+// addMinimalJobFlags adds the flags that describe a job without a job file.
+func addMinimalJobFlags(f *pflag.FlagSet, j *jobfile.MinimalJob) {
 	f.StringVar(&j.Label, "label", "", "column to predict; all other settings are inferred from the data")
 	f.BoolVar(&j.Anomalies, "anomalies", false, "find unusual rows, without a label")
 	f.StringSliceVar(&j.By, "by", nil, "with --anomalies: columns of a key, such as the user, with whose earlier rows each row is also compared")

@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/inspectdir"
 )
 
-func newInspect(a *app) *cobra.Command {
+func newInspectCommand(a *app) *cobra.Command {
 	var verify bool
 	cmd := &cobra.Command{
 		Use:   "inspect PATH",
@@ -41,7 +41,7 @@ UBJSON), it lists the input columns and the type of prediction.`,
 		Args: argCountValidator(1, 1, "PATH"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			if info, err := os.Stat(given[0]); err == nil && info.Mode().IsRegular() {
-				return a.inspectFile(cmd.Context(), given[0])
+				return a.inspectModelFile(cmd.Context(), given[0])
 			}
 			b, err := inspectdir.Open(given[0])
 			if err != nil {
@@ -61,7 +61,7 @@ UBJSON), it lists the input columns and the type of prediction.`,
 			if err != nil {
 				return err
 			}
-			inspectdir.AddStates(cmd.Context(), given[0], r)
+			inspectdir.AddJobStates(cmd.Context(), given[0], r)
 			if _, err := os.Stat(filepath.Join(given[0], "stream")); err == nil && verify {
 				r.Unchecked = append(r.Unchecked, "the rows in the folder stream; a node checks them when it reads them")
 			}

@@ -15,17 +15,17 @@ import (
 	"github.com/tidemill/tidemill/internal/modelkind"
 )
 
-// graphReport is the result of inspect for a graph file.
-type graphReport struct {
+// graphFileReport is the result of inspect for a graph file.
+type graphFileReport struct {
 	Graph    string             `json:"graph"` // SHA-256 of the file
 	Manifest graphfile.Manifest `json:"manifest"`
 }
 
-// inspectFile validates a model file and prints its contents.
-func (a *app) inspectFile(ctx context.Context, name string) error {
+// inspectModelFile validates a model file and prints its contents.
+func (a *app) inspectModelFile(ctx context.Context, name string) error {
 	info, err := os.Stat(name)
 	if err != nil {
-		return input.FileError(name, err)
+		return input.WrapFileError(name, err)
 	}
 	if modelkind.OfFile(name) == modelkind.Exported {
 		return a.inspectExported(ctx, name)
@@ -34,18 +34,18 @@ func (a *app) inspectFile(ctx context.Context, name string) error {
 		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("the file has %d bytes, which is too large", info.Size()),
 			Remedy: fmt.Sprintf("give a store's directory, or a graph file, which has at most %d", graphfile.MaxBytes)}
 	}
-	data, err := input.ReadWhole(name, "a model file", graphfile.MaxBytes)
+	data, err := input.ReadFileWithLimit(name, "a model file", graphfile.MaxBytes)
 	if err != nil {
 		return err
 	}
 	if modelkind.Of(data) == modelkind.Foreign {
-		return a.inspectModel(name, data)
+		return a.inspectForeignModel(name, data)
 	}
 	f, err := graphfile.Decode(data, name)
 	if err != nil {
 		return err
 	}
-	return a.printResult(graphReport{f.Hash, f.Manifest}, func(w io.Writer) { showGraph(w, f) })
+	return a.printResult(graphFileReport{f.Hash, f.Manifest}, func(w io.Writer) { showGraphFile(w, f) })
 }
 
 // inspectExported verifies an exported model and describes it.
@@ -60,7 +60,7 @@ func (a *app) inspectExported(ctx context.Context, name string) error {
 	})
 }
 
-func showGraph(w io.Writer, f *graphfile.File) {
+func showGraphFile(w io.Writer, f *graphfile.File) {
 	m := &f.Manifest
 	fmt.Fprintf(w, "graph %s (%s): Keras %s, TensorFlow %s, %d ops\n", f.Hash[:12], m.Name, m.Made.Keras, m.Made.TensorFlow, len(m.Ops))
 	predicts := m.Prediction.Kind

@@ -36,13 +36,13 @@ var otherVerbs = map[string]string{
 	"kill": "cancel", "start": "resume", "restart": "resume", "status": "show", "delete": "tidemill delete job NAME",
 }
 
-func newJob(a *app) *cobra.Command {
+func newJobCommand(a *app) *cobra.Command {
 	var (
 		p      connect.Target
 		u      jobctl.WaitCondition
 		why    string
 		budget string
-		replay replayFlags
+		replay replayDeadFlags
 		yaml   bool
 		inSQL  bool
 	)
@@ -124,15 +124,15 @@ func newJob(a *app) *cobra.Command {
 			case verb == jobs.VerbReplayDead:
 				return a.replayDead(ctx, c, name, replay)
 			case verb == "watch":
-				return a.watch(ctx, c, name)
+				return a.watchJob(ctx, c, name)
 			case verb == "wait":
-				return a.wait(ctx, c, name, u)
+				return a.waitForJobCondition(ctx, c, name, u)
 			default:
 				return a.controlJob(ctx, c, name, verb, budget)
 			}
 		},
 	}
-	targetFlags(cmd, &p)
+	addTargetNodeFlags(cmd, &p)
 	cmd.Flags().StringVar(&u.State, "state", "", "wait: the state to wait for (default finished, unless another condition is given)")
 	cmd.Flags().Int64Var(&u.Examples, "examples", 0, "wait: until this many examples are trained")
 	cmd.Flags().Int64Var(&u.Champion, "champion", 0, "wait: until this version, or a later one, serves")
@@ -149,7 +149,7 @@ func newJob(a *app) *cobra.Command {
 		if len(given) == 1 {
 			return verbs, cobra.ShellCompDirectiveNoFileComp
 		}
-		return completeModel(&p)(cmd, given, "")
+		return jobNameCompleter(&p)(cmd, given, "")
 	}
 	cmd.Annotations = map[string]string{referenceKey: guide.Job()}
 	return cmd

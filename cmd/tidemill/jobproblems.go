@@ -24,8 +24,8 @@ func showProblems(w io.Writer, problems []wire.Problem) {
 	}
 }
 
-// listProblems prints the problems of all jobs, one per line.
-func listProblems(w io.Writer, list []jobs.Status) {
+// printAllJobProblems prints the problems of all jobs, one per line.
+func printAllJobProblems(w io.Writer, list []jobs.Status) {
 	gap := "\n"
 	for i := range list {
 		for _, p := range list[i].ListProblems() {
@@ -40,5 +40,5 @@ func jobReason(j *jobs.Status) string {
 	if problems := j.ListProblems(); j.Reason == "" && len(problems) > 0 {
 		return strings.ToLower(problems[0].Title)
 	}
-	return errtext.WithoutKind(j.Reason)
+	return errtext.StripErrorKinds(j.Reason)
 }

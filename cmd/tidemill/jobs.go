@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-func newJobs(a *app) *cobra.Command {
+func newJobsCommand(a *app) *cobra.Command {
 	var p connect.Target
 	cmd := &cobra.Command{
 		Use:   "jobs",
@@ -37,13 +37,13 @@ their budget instead. The problems of all jobs follow the table.`,
 				return err
 			}
 			if a.json {
-				return printEach(a, list)
+				return printJSONLines(a, list)
 			}
 			listJobs(a.textWriter(), list)
 			return nil
 		},
 	}
-	targetFlags(cmd, &p)
+	addTargetNodeFlags(cmd, &p)
 	return cmd
 }
 
@@ -90,7 +90,7 @@ func listJobs(w io.Writer, list []jobs.Status) {
 	if early {
 		fmt.Fprintln(w, "* measured soon after training, not at the job's label delay")
 	}
-	listProblems(w, list)
+	printAllJobProblems(w, list)
 }
 
 // formatMetric formats a metric x that was measured on n examples, or returns a dash if n is 0.

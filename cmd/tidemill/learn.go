@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
 
-func newLearn(a *app) *cobra.Command {
+func newLearnCommand(a *app) *cobra.Command {
 	var (
 		l      learn.Options
 		format string
@@ -70,15 +70,15 @@ of the predictions) and stages (the seconds of read, start, store, choose, train
 			}
 			l.Console, l.Examples, l.NewParquet = a.console(), !a.json, parquet.NewWriter
 			l.Node.LogFormat = "text"
-			a.completeNode(cmd, &l.Node)
-			return learn.Run(cmd.Context(), l, func(r *learn.Result) error { return a.printLearned(r, l.Job.Label) })
+			a.fillInNodeOptions(cmd, &l.Node)
+			return learn.Run(cmd.Context(), l, func(r *learn.Result) error { return a.printLearnResult(r, l.Job.Label) })
 		},
 	}
 	fl := cmd.Flags()
 	l.Job.Delay.Forever = true
-	minimalJobFlags(fl, &l.Job)
-	targetFlags(cmd, &l.Target)
-	streamFlags(cmd, &l.Target, &l.StreamURL)
+	addMinimalJobFlags(fl, &l.Job)
+	addTargetNodeFlags(cmd, &l.Target)
+	addStreamFlags(cmd, &l.Target, &l.StreamURL)
 	fl.BoolVar(&l.Exit, "exit", false, "exit after training instead of continuing to serve")
 	fl.StringVar(&l.Output, "output", "", "with --anomalies: write the rows with their scores to this table: .csv, .parquet or .arrow")
 	_ = cmd.MarkFlagFilename("output", "csv", "parquet", "arrow")
@@ -86,7 +86,7 @@ of the predictions) and stages (the seconds of read, start, store, choose, train
 	fl.Uint64Var(&l.Table.Seed, "seed", 1, "seed for shuffling a sorted table")
 	fl.StringVar(&format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
 	fl.StringVar(&schema, "schema", "", "file of column types, one NAME: TYPE per line")
-	readFlags(cmd, &l.Table.Read)
+	addTextLayoutFlags(cmd, &l.Table.Read)
 	fl.BoolVar(&l.Table.Read.FillShort, "fill-short", false, "accept csv and tsv rows with too few fields; the missing last fields are empty")
 	fl.StringVar(&l.Node.LogLevel, "log-level", "error", "log level of the node that this command starts: debug, info, warn or error")
 	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions(start.LogLevels, cobra.ShellCompDirectiveNoFileComp))

@@ -15,7 +15,7 @@ import (
 
 func main() {
 	gcpace.Start()
-	rpc.KeepBuffers()
+	rpc.EnableBufferReuse()
 	rpc.LimitDecompression()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// The first signal starts a graceful shutdown. Signals then get their default handling back, so that a second one ends
@@ -26,9 +26,9 @@ func main() {
 
 // run executes one command line and returns the exit code. When ctx ends, the command shuts down gracefully.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	stdout, stderr = display.Escaper{W: stdout}, display.Escaper{W: stderr}
+	stdout, stderr = display.ControlCharEscaper{W: stdout}, display.ControlCharEscaper{W: stderr}
 	a := &app{in: stdin, out: stdout, err: stderr, commands: commandRewriter{program: programName(os.Args[0])}}
-	root := newRoot(a)
+	root := newRootCommand(a)
 	root.SetArgs(args)
 	root.SetIn(stdin)
 	root.SetOut(stdout)

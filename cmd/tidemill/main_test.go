@@ -27,7 +27,7 @@ import (
 // Every command has a description, an example and a check of its arguments.
 func TestHelp(t *testing.T) {
 	var all []*cobra.Command
-	for _, c := range newRoot(&app{}).Commands() {
+	for _, c := range newRootCommand(&app{}).Commands() {
 		all = append(append(all, c), c.Commands()...)
 	}
 	for _, c := range all {
@@ -52,7 +52,7 @@ func TestExitCodes(t *testing.T) {
 	}{
 		{tidemill.Invalid("x", "y"), 2, "invalid"},
 		{fmt.Errorf("a: %w", tidemill.ErrNotFound), 1, "not_found"},
-		{start.RefusedError{Err: fmt.Errorf("a: %w", tidemill.ErrExists)}, 2, "exists"},
+		{start.InvalidSettingError{Err: fmt.Errorf("a: %w", tidemill.ErrExists)}, 2, "exists"},
 		{fmt.Errorf("a: %w", &rpc.Error{Kind: tidemill.ErrInvalid, Message: "m"}), 2, "invalid"},
 		{context.DeadlineExceeded, 1, "timeout"},
 		{errors.New("else"), 1, "failed"},
@@ -105,7 +105,7 @@ func TestWatchSaysWhyAJobStands(t *testing.T) {
 	paused := jobs.Status{Job: "stars", State: tidemill.JobPaused, Reason: "11 rows were put aside", Recent: progress.Report{Examples: 5, Loss: 0.25}}
 	var out, errs strings.Builder
 	a := &app{out: &out, err: &errs}
-	err := a.watch(t.Context(), &connect.Cluster{Jobs: api.NewClient(&answers{paused}, "somebody")}, "stars")
+	err := a.watchJob(t.Context(), &connect.Cluster{Jobs: api.NewClient(&answers{paused}, "somebody")}, "stars")
 	if err == nil || !strings.HasPrefix(err.Error(), "job stars is paused: 11 rows were put aside") {
 		t.Errorf("watch says %q, %v", errs.String(), err)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/jobctl"
 )
 
-func newNodes(a *app) *cobra.Command {
+func newNodesCommand(a *app) *cobra.Command {
 	var p connect.Target
 	cmd := &cobra.Command{
 		Use:   "nodes",
@@ -34,13 +34,13 @@ requested from its shards. If a node cannot connect to other nodes, these are li
 				return err
 			}
 			if a.json {
-				return printEach(a, all)
+				return printJSONLines(a, all)
 			}
 			showNodes(a.textWriter(), all)
 			return nil
 		},
 	}
-	targetFlags(cmd, &p)
+	addTargetNodeFlags(cmd, &p)
 	return cmd
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/errtext"
 )
 
-// terminal returns the file behind w and the terminal's width. The file is nil if w is not a terminal.
-func terminal(w io.Writer) (*os.File, int) {
+// terminalFileAndWidth returns the file behind w and the terminal's width. The file is nil if w is not a terminal.
+func terminalFileAndWidth(w io.Writer) (*os.File, int) {
 	f, ok := display.UnescapedWriter(w).(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return nil, 0
@@ -28,14 +28,14 @@ func terminal(w io.Writer) (*os.File, int) {
 // console returns the destination of notes and progress bars: standard error.
 func (a *app) console() display.Console {
 	c := display.Console{Note: func(text string) { a.notef("%s", text) }}
-	if f, width := terminal(a.err); f != nil {
+	if f, width := terminalFileAndWidth(a.err); f != nil {
 		c.Terminal, c.Width = f, width
 	}
 	return c
 }
 
-// printEach prints each element of a list as one line of JSON.
-func printEach[T any](a *app, list []T) error {
+// printJSONLines prints each element of a list as one line of JSON.
+func printJSONLines[T any](a *app, list []T) error {
 	for _, v := range list {
 		if err := a.printJSON(v); err != nil {
 			return err
@@ -44,14 +44,14 @@ func printEach[T any](a *app, list []T) error {
 	return nil
 }
 
-// typeText formats the name of a column's type. Arrow's large strings, which pandas writes, are shown as text.
-func typeText(name string) string {
+// columnTypeName formats the name of a column's type. Arrow's large strings, which pandas writes, are shown as text.
+func columnTypeName(name string) string {
 	return display.EscapeCell(strings.ReplaceAll(name, "large_utf8", "text"))
 }
 
 // fieldPrinter returns a function that prints a name and its value as one row of an indented list. Names are padded to width.
 func fieldPrinter(w io.Writer, width int) func(name, format string, args ...any) {
 	return func(name, format string, args ...any) {
-		display.Paragraph(w, fmt.Sprintf("  %-*s ", width, name), errtext.WithoutKind(fmt.Sprintf(format, args...)))
+		display.Paragraph(w, fmt.Sprintf("  %-*s ", width, name), errtext.StripErrorKinds(fmt.Sprintf(format, args...)))
 	}
 }

@@ -30,18 +30,18 @@ func TestNodeLogsOnlyWarningsAtATerminal(t *testing.T) {
 		flags  []string
 		want   string
 	}{
-		{display.Escaper{W: pty}, nil, "warn"},
-		{display.Escaper{W: pty}, []string{"--log-level", "info"}, "info"},
+		{display.ControlCharEscaper{W: pty}, nil, "warn"},
+		{display.ControlCharEscaper{W: pty}, []string{"--log-level", "info"}, "info"},
 		{io.Discard, nil, "info"},
 		{io.Discard, []string{"--log-level", "error"}, "error"},
 	} {
 		var o start.Options
 		cmd := &cobra.Command{}
-		servingFlags(cmd, &o)
+		addServingFlags(cmd, &o)
 		if err := cmd.ParseFlags(c.flags); err != nil {
 			t.Fatal(err)
 		}
-		(&app{err: c.stderr}).completeNode(cmd, &o)
+		(&app{err: c.stderr}).fillInNodeOptions(cmd, &o)
 		if o.LogLevel != c.want {
 			t.Errorf("%T with %v: level %q, want %q", c.stderr, c.flags, o.LogLevel, c.want)
 		}

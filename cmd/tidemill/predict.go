@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
 
-func newPredict(a *app) *cobra.Command {
+func newPredictCommand(a *app) *cobra.Command {
 	var (
 		r      predict.Options
 		output string
@@ -51,27 +51,27 @@ topic's rows before it, as tidemill evaluate does.`,
 			return a.predict(cmd.Context(), r, output)
 		},
 	}
-	targetFlags(cmd, &r.Target)
-	streamFlags(cmd, &r.Target, &r.StreamURL)
-	rowFlags(cmd, &r)
-	readFlags(cmd, &r.Read)
+	addTargetNodeFlags(cmd, &r.Target)
+	addStreamFlags(cmd, &r.Target, &r.StreamURL)
+	addRequestRowFlags(cmd, &r)
+	addTextLayoutFlags(cmd, &r.Read)
 	cmd.Flags().StringVar(&output, "output", "", "write the rows with their predictions to this table instead: .csv, .parquet or .arrow")
 	cmd.Flags().BoolVar(&r.Replay, "replay", false, "compute windowed aggregates along the rows, so that each row counts the earlier ones")
-	quantilesFlag(cmd, &r.Quantiles, "for a regression, also return these quantiles of the label, such as 0.1,0.9")
+	addQuantilesFlag(cmd, &r.Quantiles, "for a regression, also return these quantiles of the label, such as 0.1,0.9")
 	cmd.Flags().BoolVar(&r.Stale, "stale", false, "answer rows beyond a forecast's horizon, and mark them as stale")
 	_ = cmd.MarkFlagFilename("output", "csv", "parquet", "arrow")
-	cmd.ValidArgsFunction = completeModel(&r.Target)
+	cmd.ValidArgsFunction = jobNameCompleter(&r.Target)
 	return cmd
 }
 
-// quantilesFlag adds the flag that lists the levels of quantiles.
-func quantilesFlag(cmd *cobra.Command, levels *[]float64, usage string) {
+// addQuantilesFlag adds the flag that lists the levels of quantiles.
+func addQuantilesFlag(cmd *cobra.Command, levels *[]float64, usage string) {
 	cmd.Flags().Float64SliceVar(levels, "quantiles", nil, usage)
 	cmd.Flags().Lookup("quantiles").DefValue = "" // otherwise the help would show [] as the default
 }
 
-// rowFlags adds the flags that select a serving node and the rows to send to it.
-func rowFlags(cmd *cobra.Command, r *predict.Options) {
+// addRequestRowFlags adds the flags that select a serving node and the rows to send to it.
+func addRequestRowFlags(cmd *cobra.Command, r *predict.Options) {
 	fl := cmd.Flags()
 	fl.StringVar(&r.Serving, "serving", "", "gRPC address of a serving node, HOST:PORT (default: that of the node in --data-dir, else "+node.DefaultGRPC+")")
 	fl.StringArrayVar(&r.Rows, "row", nil, "a row, COLUMN=VALUE,… or a JSON object (repeatable; quote values with commas as in csv)")

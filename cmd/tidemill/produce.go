@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-func newProduce(a *app) *cobra.Command {
+func newProduceCommand(a *app) *cobra.Command {
 	var (
 		o              ingest.Options
 		cfg            = &o.Config
@@ -75,7 +75,7 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 						return err
 					}
 				}
-				return a.checkOnly(cmd.Context(), given, cfg.Read)
+				return a.previewFileParsing(cmd.Context(), given, cfg.Read)
 			}
 			cfg.Topic = given[0]
 			if given[1] == "-" {
@@ -107,7 +107,7 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 		},
 	}
 	fl := cmd.Flags()
-	streamTargetFlags(cmd, &o.Target, &o.StreamURL)
+	addStreamOnlyFlags(cmd, &o.Target, &o.StreamURL)
 	fl.StringVar(&o.Target.Server, "server", "", "RPC address of a trainer or stream node, HOST:PORT; a certificate with rights sends its rows there")
 	kafka.add(cmd)
 	cmd.Flags().IntVar(&kafka.replicas, "kafka-replicas", 0, "replication factor if the Kafka topic has to be created (default: the brokers' setting)")
@@ -116,7 +116,7 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 	fl.Float64Var(&cfg.Rate, "rate", 0, "rows per second (default: as fast as the stream takes them)")
 	fl.StringVar(&schema, "schema", "", "file of column types, one NAME: TYPE per line")
 	fl.StringVar(&format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
-	readFlags(cmd, &cfg.Read)
+	addTextLayoutFlags(cmd, &cfg.Read)
 	fl.BoolVar(&cfg.Read.FillShort, "fill-short", false, "accept csv and tsv rows with too few fields; the missing last fields are empty")
 	fl.StringVar(&cfg.ID, "id", "", "identity of the input, used to resume and to skip duplicates (default: a hash of the content)")
 	fl.StringVar(&o.DeadLetter, "dead-letter", "", "append malformed rows to this file as JSON lines, and continue")
@@ -137,14 +137,14 @@ func (a *app) printProduced(res *ingest.Result, cfg *produce.Config) error {
 	if res.Skipped > 0 && !a.json {
 		a.notef("%s rows were skipped: they are in %s already, from an earlier run on the same input; --id NAME adds them again", display.Count(res.Skipped), cfg.Topic)
 	}
-	if flags := ingest.ValueFlags(&cfg.Read); res.Skipped > 0 && len(flags) > 0 {
+	if flags := ingest.UsedValueParsingFlags(&cfg.Read); res.Skipped > 0 && len(flags) > 0 {
 		a.notef("warning: %s had no effect on the %s rows that the topic holds already. To read them differently, produce into a new topic",
 			strings.Join(flags, ", "), display.Count(res.Skipped))
 	}
 	return a.printResult(res, func(w io.Writer) {
 		fmt.Fprintf(w, "topic %s, partitions: %d\n", res.Topic, res.Partitions)
 		for _, c := range res.Schema {
-			fmt.Fprintf(w, "  %s: %s\n", display.EscapeCell(c.Name), typeText(c.Type))
+			fmt.Fprintf(w, "  %s: %s\n", display.EscapeCell(c.Name), columnTypeName(c.Type))
 		}
 		fmt.Fprintf(w, "%s rows produced, %s were there already, %s malformed, in %.1f s\n", display.Count(res.Rows), display.Count(res.Skipped), display.Count(res.Bad), res.Seconds)
 	})

@@ -15,8 +15,8 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-func newPromote(a *app) *cobra.Command {
-	return a.manualOverride(judge.VerbPromote, &cobra.Command{
+func newPromoteCommand(a *app) *cobra.Command {
+	return a.setUpPromoteOrRollback(judge.VerbPromote, &cobra.Command{
 		Use:   "promote MODEL@V|MODEL --newest --why REASON",
 		Short: "Serve a specific version, overriding the gate",
 		Long: `Serve a version regardless of the gate's decision on it. The user and the reason are recorded
@@ -31,8 +31,8 @@ only until the gate publishes a newer one.`,
 	})
 }
 
-func newRollback(a *app) *cobra.Command {
-	return a.manualOverride(judge.VerbRollback, &cobra.Command{
+func newRollbackCommand(a *app) *cobra.Command {
+	return a.setUpPromoteOrRollback(judge.VerbRollback, &cobra.Command{
 		Use:   "rollback MODEL[@V] --why REASON",
 		Short: "Roll back to an earlier version",
 		Long: `Serve an earlier version again: the given one, or by default the one that served before the current
@@ -45,8 +45,8 @@ If the job sets gate.prove to not_worse or harm, it serves until the gate publis
 	})
 }
 
-// manualOverride adds the flags and the action of promote or rollback to cmd.
-func (a *app) manualOverride(verb string, cmd *cobra.Command) *cobra.Command {
+// setUpPromoteOrRollback adds the flags and the action of promote or rollback to cmd.
+func (a *app) setUpPromoteOrRollback(verb string, cmd *cobra.Command) *cobra.Command {
 	var (
 		p      connect.Target
 		why    string
@@ -76,20 +76,20 @@ func (a *app) manualOverride(verb string, cmd *cobra.Command) *cobra.Command {
 			return err
 		}
 		order := judge.Order{Kind: verb, Model: model, Version: n, By: connect.UserName(), Why: why}
-		rec, err := connect.CallJudge(cmd.Context(), c, verb, map[string]string{"model": model, "version": version, "why": why},
+		rec, err := connect.CallJudgeService(cmd.Context(), c, verb, map[string]string{"model": model, "version": version, "why": why},
 			func(ctx context.Context) (tidemill.Champion, error) { return c.Judge.ByHand(ctx, order) })
 		if err != nil {
 			return err
 		}
 		return a.printResult(rec, func(w io.Writer) {
-			fmt.Fprintf(w, "version %d of %s serves now: %s\n", rec.Version, rec.Model, championChange(&rec))
+			fmt.Fprintf(w, "version %d of %s serves now: %s\n", rec.Version, rec.Model, describeChampionChange(&rec))
 		})
 	}
-	targetFlags(cmd, &p)
+	addTargetNodeFlags(cmd, &p)
 	if verb == judge.VerbPromote {
 		cmd.Flags().BoolVar(&newest, "newest", false, "undo a manual choice: let the gate serve the newest version again")
 	}
 	cmd.Flags().StringVar(&why, "why", "", "reason to record (required)")
-	cmd.ValidArgsFunction = completeModel(&p)
+	cmd.ValidArgsFunction = jobNameCompleter(&p)
 	return cmd
 }

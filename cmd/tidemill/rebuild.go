@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rebuild"
 )
 
-func newRebuild(a *app) *cobra.Command {
+func newRebuildCommand(a *app) *cobra.Command {
 	var (
 		p          connect.Target
 		url, store string
@@ -76,12 +76,12 @@ role stream.`,
 			return nil
 		},
 	}
-	targetFlags(cmd, &p)
-	streamFlags(cmd, &p, &url)
+	addTargetNodeFlags(cmd, &p)
+	addStreamFlags(cmd, &p, &url)
 	cmd.Flags().StringVar(&store, "store", "", "URL of the object store (default: that of the node)")
 	cmd.Flags().StringVar(&since, "since", "", "number of the snapshot to start from, 0 for the start of the job (default: the nearest before the version)")
 	cmd.Flags().IntVar(&slots, "slots", 2, "batches computed at the same time")
-	cmd.ValidArgsFunction = completeModel(&p)
+	cmd.ValidArgsFunction = jobNameCompleter(&p)
 	return cmd
 }
 

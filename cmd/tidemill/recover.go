@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 )
 
-func newRecover(a *app) *cobra.Command {
+func newRecoverCommand(a *app) *cobra.Command {
 	var p connect.Target
 	var url string
 	cmd := &cobra.Command{
@@ -36,8 +36,8 @@ another. Use tidemill doctor to list the rows first.`,
 			return a.printResult(recoverResult{n}, func(w io.Writer) { fmt.Fprintf(w, "%s rows added\n", display.Count(n)) })
 		},
 	}
-	streamFlags(cmd, &p, &url)
-	securityFlags(cmd, &p.Security)
+	addStreamFlags(cmd, &p, &url)
+	addTLSFlags(cmd, &p.Security)
 	return cmd
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/modelctl"
 )
 
-func newReport(a *app) *cobra.Command {
+func newReportCommand(a *app) *cobra.Command {
 	var (
 		f    evaluateFlags
 		page string
@@ -52,7 +52,7 @@ job's condition and the values of the --by column, but no other data from the ro
 			}
 			r.HTML = page
 			if page != "" {
-				if err := writePage(page, r.Page); err != nil {
+				if err := writeHTMLFileAtomically(page, r.Page); err != nil {
 					return err
 				}
 			}
@@ -64,11 +64,11 @@ job's condition and the values of the --by column, but no other data from the ro
 	return cmd
 }
 
-// writePage writes an HTML page to a temporary file and then renames it, so that a partial page never has the final name.
-func writePage(name string, page interface{ WriteHTML(io.Writer) error }) error {
+// writeHTMLFileAtomically writes an HTML page to a temporary file and then renames it, so that a partial page never has the final name.
+func writeHTMLFileAtomically(name string, page interface{ WriteHTML(io.Writer) error }) error {
 	f, err := os.Create(name + ".part")
 	if err != nil {
-		return input.FileError(name, err)
+		return input.WrapFileError(name, err)
 	}
 	if err := errors.Join(page.WriteHTML(f), f.Close()); err != nil {
 		return errors.Join(err, os.Remove(f.Name()))

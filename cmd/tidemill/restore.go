@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 )
 
-func newRestore(a *app) *cobra.Command {
+func newRestoreCommand(a *app) *cobra.Command {
 	var o backupctl.RestoreOptions
 	cmd := &cobra.Command{
 		Use:   "restore PLACE",
@@ -51,7 +51,7 @@ snapshot in the backup. Serving replicas that kept running load the versions in 
 			})
 		},
 	}
-	dataDirFlag(cmd, &o.DataDir, "data directory to create")
+	addDataDirFlag(cmd, &o.DataDir, "data directory to create")
 	f := cmd.Flags()
 	f.StringVar(&o.StoreURL, "store", "", "URL of an empty object store for snapshots and versions (default: in the data directory)")
 	f.StringVar(&o.At, "at", "", "restore the last backup at or before this time, such as 2026-12-24T06:00:00Z (default: the newest)")
@@ -59,8 +59,8 @@ snapshot in the backup. Serving replicas that kept running load the versions in 
 	f.StringVar(&o.StreamURL, "stream", "", "nats://HOST:PORT of an empty external NATS cluster to restore into (default: an embedded stream in the data directory)")
 	f.StringVar(&o.StreamURL, "stream-url", "", "same as --stream")
 	f.IntVar(&o.Replicas, "stream-replicas", 0, "with --stream: replicas of each topic (default 3, or 1 if the cluster has fewer servers)")
-	accessFlags(cmd, &o.Target.Access)
-	securityFlags(cmd, &o.Target.Security)
+	addStreamAuthFlags(cmd, &o.Target.Access)
+	addTLSFlags(cmd, &o.Target.Security)
 	groupFlags(cmd, natsGroup, "stream", "stream-url", "stream-replicas")
 	return cmd
 }

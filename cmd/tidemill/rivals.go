@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-func newRivals(a *app) *cobra.Command {
+func newRivalsCommand(a *app) *cobra.Command {
 	var p connect.Target
 	cmd := &cobra.Command{
 		Use:   "rivals MODEL",
@@ -37,7 +37,7 @@ prediction for the same rows.`,
 				return err
 			}
 			defer c.Close()
-			all, err := connect.CallJob(cmd.Context(), c, model, c.History.Rivals)
+			all, err := connect.CallJobService(cmd.Context(), c, model, c.History.Rivals)
 			if err != nil {
 				return err
 			}
@@ -45,11 +45,11 @@ prediction for the same rows.`,
 				listContenders(a.textWriter(), model, all)
 				return nil
 			}
-			return printEach(a, all)
+			return printJSONLines(a, all)
 		},
 	}
-	targetFlags(cmd, &p)
-	cmd.ValidArgsFunction = completeModel(&p)
+	addTargetNodeFlags(cmd, &p)
+	cmd.ValidArgsFunction = jobNameCompleter(&p)
 	return cmd
 }
 

@@ -23,8 +23,8 @@ type app struct {
 	commands commandRewriter
 }
 
-// newRoot builds the command tree.
-func newRoot(a *app) *cobra.Command {
+// newRootCommand builds the command tree.
+func newRootCommand(a *app) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "tidemill",
 		Short: "Train models on event streams and serve the versions that pass a quality gate",
@@ -56,10 +56,10 @@ Exit codes: 0 success, 1 failure, 2 invalid input.`,
 		title    string
 		commands []*cobra.Command
 	}{
-		{"Getting started", []*cobra.Command{newDemo(a), newLearn(a), newStart(a)}},
-		{"Data and jobs", []*cobra.Command{newProduce(a), newTopic(a), newTopics(a), newFeatures(a), newSubmit(a), newJobs(a), newJob(a), newEvents(a)}},
-		{"Models", []*cobra.Command{newVersions(a), newExplain(a), newPredict(a), newEvaluate(a), newReport(a), newBacktest(a), newPromote(a), newRollback(a), newImport(a), newExport(a), newServe(a), newRivals(a), newLabel(a), newRebuild(a)}},
-		{"Operations", []*cobra.Command{newInspect(a), newDelete(a), newDoctor(a), newNodes(a), newBackup(a), newBackups(a), newRestore(a), newRecover(a), newCerts(a), newToken(a), newBench(a), newVersion(a)}},
+		{"Getting started", []*cobra.Command{newDemoCommand(a), newLearnCommand(a), newStartCommand(a)}},
+		{"Data and jobs", []*cobra.Command{newProduceCommand(a), newTopicCommand(a), newTopicsCommand(a), newFeaturesCommand(a), newSubmitCommand(a), newJobsCommand(a), newJobCommand(a), newEventsCommand(a)}},
+		{"Models", []*cobra.Command{newVersionsCommand(a), newExplainCommand(a), newPredictCommand(a), newEvaluateCommand(a), newReportCommand(a), newBacktestCommand(a), newPromoteCommand(a), newRollbackCommand(a), newImportCommand(a), newExportCommand(a), newServeCommand(a), newRivalsCommand(a), newVersionLabelCommand(a), newRebuildCommand(a)}},
+		{"Operations", []*cobra.Command{newInspectCommand(a), newDeleteCommand(a), newDoctorCommand(a), newNodesCommand(a), newBackupCommand(a), newBackupsCommand(a), newRestoreCommand(a), newRecoverCommand(a), newCertsCommand(a), newTokenCommand(a), newBenchCommand(a), newVersionCommand(a)}},
 	}
 	for i, g := range groups {
 		id := fmt.Sprint(i)
@@ -69,9 +69,9 @@ Exit codes: 0 success, 1 failure, 2 invalid input.`,
 			root.AddCommand(c)
 		}
 	}
-	root.AddCommand(newSQLTopic())
-	root.AddCommand(newTrial(a))
-	root.AddCommand(newScorer())
+	root.AddCommand(newSQLHelpTopic())
+	root.AddCommand(newGraphTrialCommand(a))
+	root.AddCommand(newScorerCommand())
 	return root
 }
 
@@ -125,5 +125,5 @@ func (a *app) printJSON(v any) error {
 
 // notef prints a message on standard error.
 func (a *app) notef(format string, args ...any) {
-	fmt.Fprintln(a.err, a.commands.rewrite(errtext.WithoutKind(fmt.Sprintf(format, args...))))
+	fmt.Fprintln(a.err, a.commands.rewrite(errtext.StripErrorKinds(fmt.Sprintf(format, args...))))
 }

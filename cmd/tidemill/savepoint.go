@@ -24,19 +24,19 @@ func savepointName(verb string, given []string) (string, error) {
 	if verb != jobs.VerbSavepoint && verb != jobs.VerbDeleteSavepoint {
 		return "", tidemill.Invalid("%q is one argument too many", "only savepoint and delete-savepoint take a label", given[2])
 	}
-	return given[2], snapshot.CheckSavepoint(given[2])
+	return given[2], snapshot.CheckSavepointName(given[2])
 }
 
 // runSavepointVerb runs the verbs savepoint, savepoints and delete-savepoint.
 func (a *app) runSavepointVerb(ctx context.Context, c *connect.Cluster, job, verb, label, why string) error {
 	switch verb {
 	case jobs.VerbSavepoints:
-		all, err := connect.CallJob(ctx, c, job, c.Jobs.Savepoints)
+		all, err := connect.CallJobService(ctx, c, job, c.Jobs.Savepoints)
 		if err != nil {
 			return err
 		}
 		if a.json {
-			return printEach(a, all)
+			return printJSONLines(a, all)
 		}
 		listSavepoints(a.textWriter(), job, all)
 		return nil

@@ -13,15 +13,15 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 )
 
-// servedFile is the output that `tidemill serve` prints once it listens.
-type servedFile struct {
+// serveStartupInfo is the output that `tidemill serve` prints once it listens.
+type serveStartupInfo struct {
 	Model   string `json:"model"`
 	Version int64  `json:"version"`
 	GRPC    string `json:"grpc,omitempty"`
 	HTTP    string `json:"http,omitempty"`
 }
 
-func newServe(a *app) *cobra.Command {
+func newServeCommand(a *app) *cobra.Command {
 	f := start.Options{Node: node.Config{Gossip: "-", Stream: "-"}}
 	cmd := &cobra.Command{
 		Use:   "serve FILE",
@@ -35,25 +35,25 @@ Requests for a model with windows must contain the windowed aggregates.`,
   tidemill serve clicks.tidemill --http 127.0.0.1:9000 --grpc -`,
 		Args: argCountValidator(1, 1, "FILE"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			a.completeNode(cmd, &f)
+			a.fillInNodeOptions(cmd, &f)
 			cfg, err := f.Config()
 			if err != nil {
 				return err
 			}
-			return node.ServeFile(cmd.Context(), cfg, given[0], func(v tidemill.Version, at node.Info) error {
-				return a.printResult(servedFile{v.Model, v.Number, at.GRPC, at.HTTP}, func(w io.Writer) {
+			return node.ServeExportedModel(cmd.Context(), cfg, given[0], func(v tidemill.Version, at node.Info) error {
+				return a.printResult(serveStartupInfo{v.Model, v.Number, at.GRPC, at.HTTP}, func(w io.Writer) {
 					fmt.Fprintf(w, "version %d of model %s serves: HTTP %s, gRPC %s\n", v.Number, v.Model, cmp.Or(at.HTTP, "off"), cmp.Or(at.GRPC, "off"))
 				})
 			})
 		},
 	}
-	servingFlags(cmd, &f)
-	securityFlags(cmd, &f.Node.Security)
+	addServingFlags(cmd, &f)
+	addTLSFlags(cmd, &f.Node.Security)
 	return cmd
 }
 
-// servingFlags adds the flags that start and serve share.
-func servingFlags(cmd *cobra.Command, f *start.Options) {
+// addServingFlags adds the flags that start and serve share.
+func addServingFlags(cmd *cobra.Command, f *start.Options) {
 	fl, c := cmd.Flags(), &f.Node
 	fl.StringVar(&f.Listen, "listen", "", "host to listen on for every port without its own flag; :0 picks free ports for all (default 127.0.0.1)")
 	fl.StringVar(&c.GRPC, "grpc", "", "address for predictions over gRPC, - for none (default "+node.DefaultGRPC+")")

@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-func newStart(a *app) *cobra.Command {
+func newStartCommand(a *app) *cobra.Command {
 	var f start.Options
 	cmd := &cobra.Command{
 		Use:   "start",
@@ -42,9 +42,9 @@ or --insecure.`,
 			if cmd.Flags().Changed("lease") && f.Node.Lease == 0 {
 				return tidemill.Invalid("--lease 0 is out of range", "give whole seconds from 2s to 10m")
 			}
-			a.completeNode(cmd, &f)
+			a.fillInNodeOptions(cmd, &f)
 			return start.Run(cmd.Context(), f, func(info node.Info) {
-				if err := a.printResult(info, func(w io.Writer) { printInfo(w, info) }); err != nil {
+				if err := a.printResult(info, func(w io.Writer) { printNodeInfo(w, info) }); err != nil {
 					a.notef("the addresses could not be printed: %v", err)
 				}
 			})
@@ -52,10 +52,10 @@ or --insecure.`,
 	}
 	fl := cmd.Flags()
 	c := &f.Node
-	dataDirFlag(cmd, &c.DataDir, "directory for all of the node's data, created if missing")
+	addDataDirFlag(cmd, &c.DataDir, "directory for all of the node's data, created if missing")
 	fl.StringSliceVar(&c.Roles, "role", nil, "roles of this node: "+strings.Join(node.KnownRoles(), ", ")+" (default all but the last)")
 	fl.StringSliceVar(&c.Join, "join", nil, "gossip addresses of nodes to join, HOST:PORT")
-	servingFlags(cmd, &f)
+	addServingFlags(cmd, &f)
 	fl.StringVar(&c.RPC, "rpc", "", "address for other nodes and commands (default "+node.DefaultRPC+")")
 	fl.StringVar(&c.Gossip, "gossip", "", "address for gossip, - for none (default "+node.DefaultGossip+")")
 	fl.StringVar(&c.Stream, "stream-listen", "", "address of the embedded stream, - for none (default "+node.DefaultStream+")")
@@ -65,13 +65,13 @@ or --insecure.`,
 	_ = fl.MarkHidden("advertise-rpc")
 	_ = fl.MarkHidden("advertise-stream")
 	fl.StringVar(&c.StreamURL, "stream", "", "nats://HOST:PORT of an external NATS server to use instead of the embedded one; separate several with commas")
-	accessFlags(cmd, &c.StreamAccess)
+	addStreamAuthFlags(cmd, &c.StreamAccess)
 	fl.IntVar(&c.StreamReplicas, "stream-replicas", 0, "with --stream: replicas of each topic in the NATS cluster (default 3, or 1 if the cluster has fewer servers)")
 	fl.StringVar(&c.Registry, "registry", "", "URL of the schema registry for Avro and Protobuf records in Kafka, for jobs that do not name one")
 	fl.StringVar(&c.StoreURL, "store", "", "URL of the object store: "+strings.Join(snapshot.StoreURLs(), ", ")+"; with role stream, - means that a node with role store hosts it")
 	fl.StringVar(&c.BeginAnew, "begin-anew", "", "name of a cluster whose stream or store is permanently lost: accept empty ones in their place (the startup error gives the name)")
 	fl.StringVar(&f.GossipKey, "gossip-key", "", "gossip encryption key: 16, 24 or 32 bytes in hex or base64, or a file that holds them (default $TIDEMILL_GOSSIP_KEY)")
-	securityFlags(cmd, &c.Security)
+	addTLSFlags(cmd, &c.Security)
 	fl.DurationVar(&c.MaxStaleness, "max-staleness", 0, "mark responses as stale if the version's newest event is older than this, such as 15m (default: no limit)")
 	fl.BoolVar(&c.RefuseStale, "refuse-stale", false, "with --max-staleness: refuse such requests instead")
 	fl.StringVar(&c.RequestLog, "log-requests", "", "topic to which a sample of answered requests is logged: id, features, prediction, version")
@@ -103,7 +103,7 @@ or --insecure.`,
 	return cmd
 }
 
-func printInfo(w io.Writer, i node.Info) {
+func printNodeInfo(w io.Writer, i node.Info) {
 	fmt.Fprintf(w, "node %s is ready\n  roles   %s\n", i.ID, strings.Join(i.Roles, ", "))
 	for _, l := range []struct{ name, addr, what string }{
 		{"grpc", i.GRPC, "predictions"}, {"http", i.HTTP, "web page, predictions, /metrics"}, {"rpc", i.RPC, "nodes and commands (--server)"},
@@ -115,15 +115,15 @@ func printInfo(w io.Writer, i node.Info) {
 	}
 }
 
-// completeNode fills in the node options that the command's flags did not set. At a terminal the default log level is
+// fillInNodeOptions fills in the node options that the command's flags did not set. At a terminal the default log level is
 // warn, because a fuller log would bury the output of other commands.
-func (a *app) completeNode(cmd *cobra.Command, o *start.Options) {
+func (a *app) fillInNodeOptions(cmd *cobra.Command, o *start.Options) {
 	o.Node.Version, o.Logs = buildVersion().Version, a.err
 	if o.LogLevel != "" || cmd.Flags().Changed("log-level") {
 		return
 	}
 	o.LogLevel = "info"
-	if f, _ := terminal(a.err); f != nil {
+	if f, _ := terminalFileAndWidth(a.err); f != nil {
 		o.LogLevel = "warn"
 	}
 }

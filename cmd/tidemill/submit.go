@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/jobctl"
 )
 
-func newSubmit(a *app) *cobra.Command {
+func newSubmitCommand(a *app) *cobra.Command {
 	var (
 		p     connect.Target
 		o     jobctl.SubmitOptions
@@ -56,16 +56,16 @@ stream.from must say where to begin.`,
 			if len(given) > 0 {
 				o.File = given[0]
 			}
-			s, err := jobctl.Prepare(o)
+			s, err := jobctl.PrepareSubmission(o)
 			if err != nil {
 				return err
 			}
 			return a.submit(cmd.Context(), &p, s, watch)
 		},
 	}
-	targetFlags(cmd, &p)
+	addTargetNodeFlags(cmd, &p)
 	cmd.Flags().StringVar(&o.Job.Topic, "topic", "", "topic to train on; use with --label instead of a file")
-	minimalJobFlags(cmd.Flags(), &o.Job)
+	addMinimalJobFlags(cmd.Flags(), &o.Job)
 	cmd.Flags().BoolVar(&watch, "watch", false, "follow the job until it ends")
 	cmd.Flags().StringVar(&o.From.Name, "from", "", "start from a savepoint (LABEL, JOB/LABEL), a snapshot (JOB/NUMBER) or a version (MODEL@V)")
 	cmd.Flags().StringVar(&o.RivalOf, "rival-of", "", "compete with this model: the job serves under its name while it is proven better (see tidemill rivals)")
@@ -100,17 +100,17 @@ func (a *app) submit(ctx context.Context, p *connect.Target, s *jobctl.Submissio
 	}
 	if watch {
 		if !a.json {
-			showChoice(a.err, st.Choice)
+			showInferredColumnUses(a.err, st.Choice)
 		}
 		a.notef("%s %s is submitted", kind, st.Job)
-		return a.watch(ctx, c, st.Job)
+		return a.watchJob(ctx, c, st.Job)
 	}
 	return a.printResult(st, func(w io.Writer) {
 		if f := st.From; f != nil && !s.Pipe {
 			fmt.Fprintf(w, "it starts from snapshot %d of job %s, with %s examples\n", f.Snapshot, f.Job, display.Count(f.Examples))
 		}
 		if st.Choice != nil {
-			showChoice(w, st.Choice)
+			showInferredColumnUses(w, st.Choice)
 			fmt.Fprintln(w)
 		}
 		fmt.Fprintf(w, "%s %s is submitted; follow it with: tidemill job %s watch\n", kind, st.Job, st.Job)

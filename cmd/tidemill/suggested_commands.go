@@ -47,7 +47,7 @@ func (c commandRewriter) targetFlags(other *cobra.Command) string {
 	for _, name := range targetFlagNames {
 		given := c.running.Flags().Lookup(name)
 		if given != nil && given.Changed && other.Flags().Lookup(name) != nil {
-			b.WriteString(" --" + name + " " + display.ShellWord(given.Value.String()))
+			b.WriteString(" --" + name + " " + display.ShellQuoteIfNeeded(given.Value.String()))
 		}
 	}
 	return b.String()
@@ -56,7 +56,7 @@ func (c commandRewriter) targetFlags(other *cobra.Command) string {
 // programName returns the shell words that invoke this program, given os.Args[0].
 func programName(name string) string {
 	if !strings.Contains(filepath.ToSlash(name), "/go-build") {
-		return display.ShellWord(name)
+		return display.ShellQuoteIfNeeded(name)
 	}
 	// The binary is a temporary file of `go run`, so suggest `go run` instead of its path.
 	if _, err := os.Stat("cmd/tidemill/main.go"); err == nil {
@@ -66,4 +66,6 @@ func programName(name string) string {
 }
 
 // textWriter returns the writer for results in text form.
-func (a *app) textWriter() io.Writer { return display.Rewriter{W: a.out, Rewrite: a.commands.rewrite} }
+func (a *app) textWriter() io.Writer {
+	return display.RewritingWriter{W: a.out, Rewrite: a.commands.rewrite}
+}

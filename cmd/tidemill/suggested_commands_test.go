@@ -20,7 +20,7 @@ func TestCommandsInTexts(t *testing.T) {
 		{"./tidemill", "jobs", "tidemill: tidemill is a program, /opt/tidemill job another, tidemill tells", "tidemill: tidemill is a program, /opt/tidemill job another, tidemill tells"},
 	} {
 		a := &app{commands: commandRewriter{program: c.program}}
-		root := newRoot(a)
+		root := newRootCommand(a)
 		cmd, args, err := root.Find(strings.Split(c.typed, " "))
 		if err != nil {
 			t.Fatal(err)

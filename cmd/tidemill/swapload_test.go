@@ -151,7 +151,7 @@ func (l *load) post(ctx context.Context, body []byte) (version int64, prediction
 func (l *load) compare(store string, replies []reply) {
 	t := l.n.t
 	t.Helper()
-	bucket, err := snapshot.OpenBucketFor(t.Context(), "file://"+filepath.ToSlash(store), snapshot.ReadAccess)
+	bucket, err := snapshot.OpenBucketForAccess(t.Context(), "file://"+filepath.ToSlash(store), snapshot.ReadAccess)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/start"
 )
 
-func newToken(a *app) *cobra.Command {
+func newTokenCommand(a *app) *cobra.Command {
 	var (
 		rule access.Rule
 		file string

@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-func newTopic(a *app) *cobra.Command {
+func newTopicCommand(a *app) *cobra.Command {
 	var (
 		o          topicctl.Options
 		partitions int
@@ -93,7 +93,7 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
 		},
 	}
 	fl := cmd.Flags()
-	streamTargetFlags(cmd, &o.Target, &o.StreamURL)
+	addStreamOnlyFlags(cmd, &o.Target, &o.StreamURL)
 	inKafka.add(cmd)
 	fl.StringVar(&o.Registry, "registry", "", "with --kafka, URL of the schema registry (default: that of the node in --data-dir)")
 	fl.StringVar(&o.Job, "job", "", "read the topic in Kafka as this job file, or this job of the cluster, does")
@@ -160,6 +160,6 @@ func showTopic(w io.Writer, info source.Info, kept source.Keep) {
 		fmt.Fprintln(w, "  its oldest rows are deleted when the stream needs space")
 	}
 	for _, c := range topicctl.Columns(info.Schema) {
-		fmt.Fprintf(w, "  column %s: %s\n", display.EscapeCell(c.Name), typeText(c.Type))
+		fmt.Fprintf(w, "  column %s: %s\n", display.EscapeCell(c.Name), columnTypeName(c.Type))
 	}
 }

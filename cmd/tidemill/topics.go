@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/diskspace"
 )
 
-func newTopics(a *app) *cobra.Command {
+func newTopicsCommand(a *app) *cobra.Command {
 	var (
 		p   connect.Target
 		url string
@@ -36,13 +36,13 @@ NAME --keep room`,
 				return err
 			}
 			if a.json {
-				return printEach(a, all)
+				return printJSONLines(a, all)
 			}
 			listTopics(a.textWriter(), all, time.Now())
 			return nil
 		},
 	}
-	streamTargetFlags(cmd, &p, &url)
+	addStreamOnlyFlags(cmd, &p, &url)
 	return cmd
 }
 

@@ -51,7 +51,7 @@ func buildVersion() buildInfo {
 	return b
 }
 
-func newVersion(a *app) *cobra.Command {
+func newVersionCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:     "version",
 		Short:   "Print this binary's version and its protocol and format versions",

@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-func newLabel(a *app) *cobra.Command {
+func newVersionLabelCommand(a *app) *cobra.Command {
 	var (
 		p      connect.Target
 		why    string
@@ -54,7 +54,7 @@ serving, and its files are retained. The user who set the label is recorded.`,
 			if err != nil {
 				return err
 			}
-			all, err := modelctl.SetLabel(cmd.Context(), &p, judge.Label{Model: model, Name: name, Version: n, By: connect.UserName(), Why: why})
+			all, err := modelctl.SetVersionLabel(cmd.Context(), &p, judge.Label{Model: model, Name: name, Version: n, By: connect.UserName(), Why: why})
 			if err != nil {
 				return err
 			}
@@ -70,9 +70,9 @@ serving, and its files are retained. The user who set the label is recorded.`,
 			})
 		},
 	}
-	targetFlags(cmd, &p)
+	addTargetNodeFlags(cmd, &p)
 	cmd.Flags().StringVar(&why, "why", "", "reason to record")
 	cmd.Flags().BoolVar(&remove, "remove", false, "remove the label")
-	cmd.ValidArgsFunction = completeModel(&p)
+	cmd.ValidArgsFunction = jobNameCompleter(&p)
 	return cmd
 }

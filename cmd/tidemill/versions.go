@@ -24,7 +24,7 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-func newVersions(a *app) *cobra.Command {
+func newVersionsCommand(a *app) *cobra.Command {
 	var (
 		p        connect.Target
 		evidence bool
@@ -65,7 +65,7 @@ tidemill explain MODEL@V has the details.`,
 				return err
 			}
 			if a.json {
-				return printEach(a, all)
+				return printJSONLines(a, all)
 			}
 			more := max(0, len(all)-shownVersions)
 			if more > 0 {
@@ -78,18 +78,18 @@ tidemill explain MODEL@V has the details.`,
 				}
 			}
 			// A model may have no job, and the list is complete without its alerts.
-			if st, err := connect.CallJob(cmd.Context(), c, model, c.Jobs.Get); err == nil && st.Alerts != nil {
+			if st, err := connect.CallJobService(cmd.Context(), c, model, c.Jobs.Get); err == nil && st.Alerts != nil {
 				fmt.Fprintf(a.textWriter(), "alerts: %s\n\n", st.Alerts)
 			}
 			listVersions(a.textWriter(), all[more:], lossUnit(all))
-			listFollowed(a.textWriter(), all)
+			printFollowedVersions(a.textWriter(), all)
 			return nil
 		},
 	}
-	targetFlags(cmd, &p)
+	addTargetNodeFlags(cmd, &p)
 	cmd.Flags().BoolVar(&evidence, "evidence", false, "with --json: include the checks behind each decision")
 	cmd.Flags().BoolVar(&watch, "watch", false, "print the serving version and the status of candidates, then every change, until Ctrl-C")
-	cmd.ValidArgsFunction = completeModel(&p)
+	cmd.ValidArgsFunction = jobNameCompleter(&p)
 	return cmd
 }
 
@@ -129,7 +129,7 @@ func (a *app) watchModel(ctx context.Context, c *connect.Cluster, model string) 
 	case errors.As(err, &wire) && wire.Code == codes.Unimplemented:
 		return tidemill.Invalid("the node at %s is older than this program and cannot be watched", "upgrade the node, or poll it with: tidemill versions "+model, c.Addr)
 	}
-	return c.AddRemedy(ctx, err)
+	return c.AddUnreachableRemedy(ctx, err)
 }
 
 // shownVersions is the maximum number of versions in the table.
@@ -157,7 +157,7 @@ func listVersions(w io.Writer, all []judge.VersionStatus, u numtext.LossUnit) {
 			decision = "withdrawn"
 		}
 		loss := []string{"–", "–", "–"}
-		if values := gateLosses(v.Evidence); values != nil {
+		if values := baselineCheckValues(v.Evidence); values != nil {
 			loss = []string{display.Short(u.ConvertLoss(values["loss"])), display.Short(u.ConvertLoss(values["constant_loss"])), display.Count(int64(values["rows"]))}
 			if decision == tidemill.Published && v.By == registry.ChampionGate {
 				reason = "" // omit the reason, which only restates the losses
@@ -177,8 +177,8 @@ func listVersions(w io.Writer, all []judge.VersionStatus, u numtext.LossUnit) {
 	display.Table(w, "VERSION DECISION EXAMPLES CREATED "+strings.ToUpper(u.Name())+" BASELINE ROWS NOTE", rows)
 }
 
-// gateLosses returns the values of the check that compared a version with the baseline, or nil if the evidence has none.
-func gateLosses(evidence []tidemill.Check) map[string]float64 {
+// baselineCheckValues returns the values of the check that compared a version with the baseline, or nil if the evidence has none.
+func baselineCheckValues(evidence []tidemill.Check) map[string]float64 {
 	for _, c := range evidence {
 		_, hasLoss := c.Values["loss"]
 		if _, hasBaseline := c.Values["constant_loss"]; hasLoss && hasBaseline && c.Name != quality.CheckServed {
@@ -188,9 +188,9 @@ func gateLosses(evidence []tidemill.Check) map[string]float64 {
 	return nil
 }
 
-// listFollowed prints the quality, on the newest rows, of versions that were imported or have a version label such as
+// printFollowedVersions prints the quality, on the newest rows, of versions that were imported or have a version label such as
 // "canary".
-func listFollowed(w io.Writer, all []judge.VersionStatus) {
+func printFollowedVersions(w io.Writer, all []judge.VersionStatus) {
 	var rows [][]string
 	for _, v := range all {
 		if v.Recent != nil {

@@ -131,8 +131,8 @@ func (r *Rule) appliesTo(c *Caller) bool {
 	return true
 }
 
-// covers reports whether a rule allows verb on a model, or for Produce on a topic.
-func (r *Rule) covers(verb, name string) bool {
+// allowsVerb reports whether a rule allows verb on a model, or for Produce on a topic.
+func (r *Rule) allowsVerb(verb, name string) bool {
 	matches := func(pattern string) bool { ok, _ := path.Match(pattern, name); return ok }
 	switch {
 	case !slices.Contains(r.May, verb):
@@ -143,10 +143,10 @@ func (r *Rule) covers(verb, name string) bool {
 	return name == "" || len(r.Models) == 0 || slices.ContainsFunc(r.Models, matches)
 }
 
-// Allowed returns nil if the rules allow the caller to use verb on a model. The model "" stands for any model. For
+// CheckAllowed returns nil if the rules allow the caller to use verb on a model. The model "" stands for any model. For
 // Produce, model names a topic. The error is Unauthenticated for an unknown caller, and tidemill.ErrDenied for a known
 // caller.
-func Allowed(rules []Rule, c *Caller, verb, model string) error {
+func CheckAllowed(rules []Rule, c *Caller, verb, model string) error {
 	known := false
 	for i := range rules {
 		r := &rules[i]
@@ -154,7 +154,7 @@ func Allowed(rules []Rule, c *Caller, verb, model string) error {
 			continue
 		}
 		known = known || r.Token != "" || r.Certificate != ""
-		if r.covers(verb, model) {
+		if r.allowsVerb(verb, model) {
 			return nil
 		}
 	}
@@ -172,9 +172,9 @@ func Allowed(rules []Rule, c *Caller, verb, model string) error {
 
 type contextKey struct{}
 
-// WithRequest returns a context that carries the credentials of an HTTP request. A browser sends the token as the
+// WithRequestCredentials returns a context that carries the credentials of an HTTP request. A browser sends the token as the
 // basic-auth password, with any user name.
-func WithRequest(ctx context.Context, r *http.Request) context.Context {
+func WithRequestCredentials(ctx context.Context, r *http.Request) context.Context {
 	c := &Caller{Token: bearerToken(r.Header.Get("Authorization"))}
 	if _, password, ok := r.BasicAuth(); ok {
 		c.Token = password
@@ -193,7 +193,7 @@ func bearerToken(header string) string {
 	return strings.TrimSpace(token)
 }
 
-// CallerOf returns the credentials that WithRequest stored in ctx. If there are none, it returns the credentials of the
+// CallerOf returns the credentials that WithRequestCredentials stored in ctx. If there are none, it returns the credentials of the
 // gRPC call.
 func CallerOf(ctx context.Context) *Caller {
 	if c, ok := ctx.Value(contextKey{}).(*Caller); ok {
@@ -265,13 +265,13 @@ func (f *File) read() error {
 	return err
 }
 
-// Check calls Allowed with the current rules and the caller in ctx.
+// Check calls CheckAllowed with the current rules and the caller in ctx.
 func (f *File) Check(ctx context.Context, verb, model string) error {
-	return Allowed(f.current(), CallerOf(ctx), verb, model)
+	return CheckAllowed(f.current(), CallerOf(ctx), verb, model)
 }
 
-// TokenName returns the name of the first rule that has the caller's token, or "" if there is none.
-func (f *File) TokenName(ctx context.Context) string {
+// RuleNameForToken returns the name of the first rule that has the caller's token, or "" if there is none.
+func (f *File) RuleNameForToken(ctx context.Context) string {
 	c := CallerOf(ctx)
 	for _, r := range f.current() {
 		if r.Token != "" && r.appliesTo(c) {

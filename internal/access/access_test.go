@@ -36,7 +36,7 @@ func TestRules(t *testing.T) {
 		{shop, "watch", "", codes.PermissionDenied}, {other, "predict", "clicks", codes.Unauthenticated}, {&Caller{}, "predict", "clicks", codes.Unauthenticated},
 		{&Caller{}, "probe", "", codes.OK}, {other, "probe", "fraud", codes.OK}, {client, "predict", "fraud", codes.OK}, {client, "describe", "fraud", codes.PermissionDenied},
 	} {
-		err := Allowed(rules, c.who, c.verb, c.model)
+		err := CheckAllowed(rules, c.who, c.verb, c.model)
 		got := status.Code(err)
 		if errors.Is(err, tidemill.ErrDenied) {
 			got = codes.PermissionDenied
@@ -45,7 +45,7 @@ func TestRules(t *testing.T) {
 			t.Errorf("%+v: %s of %q: %v, want %v", c.who, c.verb, c.model, err, c.want)
 		}
 	}
-	if err := Allowed(nil, shop, "probe", ""); status.Code(err) != codes.Unauthenticated {
+	if err := CheckAllowed(nil, shop, "probe", ""); status.Code(err) != codes.Unauthenticated {
 		t.Errorf("without a rule: %v", err)
 	}
 }
@@ -80,7 +80,7 @@ func TestFileIsReadAgain(t *testing.T) {
 	}
 	r := httptest.NewRequest("GET", "/", nil)
 	r.SetBasicAuth("anybody", token)
-	ctx := WithRequest(context.Background(), r)
+	ctx := WithRequestCredentials(context.Background(), r)
 	if err := f.Check(ctx, "predict", "m"); err != nil {
 		t.Fatal(err)
 	}

@@ -33,15 +33,15 @@ const (
 	dependencePoints = 10
 )
 
-// shuffleRows returns the number of rows in one shuffle for a model with the given number of columns. For up to 1,000
+// rowsPerShuffle returns the number of rows in one shuffle for a model with the given number of columns. For up to 1,000
 // columns, the prediction requests for all shuffles then hold at most 200 million values in total.
-func shuffleRows(columns int) int {
+func rowsPerShuffle(columns int) int {
 	return min(maxShuffleRows, max(minShuffleRows, 200_000_000/(Repeats*max(1, columns*columns))))
 }
 
-// SampleRows returns the number of rows that Measure can use for a model with the given number of columns: 2,500, or
+// MaxSampleRows returns the number of rows that MeasureImportance can use for a model with the given number of columns: 2,500, or
 // fewer beyond about 280 columns.
-func SampleRows(columns int) int { return Repeats * shuffleRows(columns) }
+func MaxSampleRows(columns int) int { return Repeats * rowsPerShuffle(columns) }
 
 // Importance holds the permutation importance of a model's columns.
 type Importance struct {
@@ -73,8 +73,8 @@ type DependencePoint struct {
 // use.
 type Predict func(ctx context.Context, rows arrow.RecordBatch) ([]float32, error)
 
-// Measure computes the importance of the named columns on the rows of s. The same rows give the same result.
-func (s *Sample) Measure(ctx context.Context, label tidemill.LabelSpec, columns []string, model Predict) (*Importance, error) {
+// MeasureImportance computes the importance of the named columns on the rows of s. The same rows give the same result.
+func (s *Sample) MeasureImportance(ctx context.Context, label tidemill.LabelSpec, columns []string, model Predict) (*Importance, error) {
 	batch, err := s.Rows()
 	if err != nil {
 		return nil, err
@@ -95,7 +95,7 @@ func (s *Sample) Measure(ctx context.Context, label tidemill.LabelSpec, columns 
 	var groups, orders [Repeats][]int
 	var losses [Repeats]float64
 	for k := range Repeats {
-		n, first := min(len(all), shuffleRows(len(columns))), k*len(all)/Repeats
+		n, first := min(len(all), rowsPerShuffle(len(columns))), k*len(all)/Repeats
 		groups[k] = slices.Concat(all[first:], all[:first])[:n]
 		// All columns use the same permutation, so that differences between columns are not due to chance.
 		for _, i := range rand.New(rand.NewPCG(uint64(k), 0)).Perm(n) {
@@ -177,7 +177,7 @@ func (m *permutationTester) predictPermuted(ctx context.Context, of []int, colum
 		if len(at) == 0 {
 			return nil, tidemill.Invalid("the rows have no column %q", "", name)
 		}
-		other, err := pickColumn(m.rows, at[0], from)
+		other, err := columnValuesAtRows(m.rows, at[0], from)
 		if err != nil {
 			return nil, fmt.Errorf("column %q: %w", name, err)
 		}

@@ -55,7 +55,7 @@ func exact(_ context.Context, rows arrow.RecordBatch) ([]float32, error) {
 
 func measure(t *testing.T, rows, parts int) *Importance {
 	t.Helper()
-	s := NewSample(SampleRows(3))
+	s := NewSample(MaxSampleRows(3))
 	defer s.Release()
 	for k := range parts {
 		batch, labels := people(rows, uint64(k))
@@ -69,7 +69,7 @@ func measure(t *testing.T, rows, parts int) *Importance {
 			t.Fatal(err)
 		}
 	}
-	got, err := s.Measure(t.Context(), tidemill.LabelSpec{Type: tidemill.Regression}, []string{"noise", "town", "age"}, exact)
+	got, err := s.MeasureImportance(t.Context(), tidemill.LabelSpec{Type: tidemill.Regression}, []string{"noise", "town", "age"}, exact)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -36,15 +36,15 @@ func samplingBudget(columns, background int) (used, orders int) {
 	each := 2 * max(1, columns-1) // number of rows scored per pair of orders
 	used = min(background, max(1, scored/each))
 	orders = min(mostOrders, max(1, scored/(each*max(1, used))))
-	if all := allOrders(columns); len(all) > 0 {
+	if all := permutationsUpToReversal(columns); len(all) > 0 {
 		return used, min(orders, len(all))
 	}
 	return used, min(orders, max(1, mostPairs/max(1, used)))
 }
 
-// allOrders returns all permutations of the columns, keeping only one of each permutation and its reverse. It returns
+// permutationsUpToReversal returns all permutations of the columns, keeping only one of each permutation and its reverse. It returns
 // nil for fewer than two or more than four columns.
-func allOrders(columns int) [][]int {
+func permutationsUpToReversal(columns int) [][]int {
 	const few = 4 // four columns have 12 pairs of orders; five would have more than mostOrders
 	if columns < 2 || columns > few {
 		return nil
@@ -62,18 +62,18 @@ func allOrders(columns int) [][]int {
 	return all
 }
 
-// RowsToScore returns the number of rows that Contributions scores to explain a row with the given number of columns.
+// RowsToScore returns the number of rows that ShapleyValues scores to explain a row with the given number of columns.
 func RowsToScore(columns, background int) int {
 	used, orders := samplingBudget(columns, background)
 	return 1 + used + 2*used*orders*max(0, columns-1)
 }
 
-// Contributions returns each column's contribution to the score of a single row, [columns+1 × outputs]. The last entry
+// ShapleyValues returns each column's contribution to the score of a single row, [columns+1 × outputs]. The last entry
 // is the base value, the mean score of the background rows. The entries add up to the row's score.
 //
-// Both batches must have the same columns with the same types. After each batch of scoring, Contributions calls next
+// Both batches must have the same columns with the same types. After each batch of scoring, ShapleyValues calls next
 // with the number of rows scored. The same arguments give the same result.
-func Contributions(row, background arrow.RecordBatch, score Scorer, next func(scored int) error) ([]float64, error) {
+func ShapleyValues(row, background arrow.RecordBatch, score Scorer, next func(scored int) error) ([]float64, error) {
 	columns := int(row.NumCols())
 	used, orders := samplingBudget(columns, int(background.NumRows()))
 	both, err := concatBatches(row, background.NewSlice(0, int64(used)))
@@ -95,7 +95,7 @@ func Contributions(row, background arrow.RecordBatch, score Scorer, next func(sc
 	}
 	chance, paths := rand.New(rand.NewPCG(1, 2)), make([][]int, 0, 2*orders)
 	var scores []float64
-	all := allOrders(columns)
+	all := permutationsUpToReversal(columns)
 	for b := range used {
 		paths = paths[:0]
 		for k := range orders {
@@ -175,15 +175,15 @@ func intermediateRows(both arrow.RecordBatch, other int, paths [][]int) (arrow.R
 	}
 	for c := range columns {
 		var err error
-		if columns[c], err = pickColumn(both, c, from[c]); err != nil {
+		if columns[c], err = columnValuesAtRows(both, c, from[c]); err != nil {
 			return nil, err
 		}
 	}
 	return array.NewRecordBatch(both.Schema(), columns, int64(len(paths)*(n-1))), nil
 }
 
-// pickColumn returns one column's values at the given rows. The caller releases the array.
-func pickColumn(batch arrow.RecordBatch, column int, of []int) (arrow.Array, error) {
+// columnValuesAtRows returns one column's values at the given rows. The caller releases the array.
+func columnValuesAtRows(batch arrow.RecordBatch, column int, of []int) (arrow.Array, error) {
 	alone := array.NewRecordBatch(arrow.NewSchema([]arrow.Field{batch.Schema().Field(column)}, nil), []arrow.Array{batch.Column(column)}, batch.NumRows())
 	defer alone.Release()
 	picked, err := rows.Take(alone, of, nil)

@@ -107,7 +107,7 @@ func TestContributionsAreShapleyValues(t *testing.T) {
 			for range 5 {
 				row := numbers(1, test.columns, r)
 				scored := 0
-				got, err := Contributions(row, background, each(test.f), func(n int) error { scored += n; return nil })
+				got, err := ShapleyValues(row, background, each(test.f), func(n int) error { scored += n; return nil })
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -130,7 +130,7 @@ func TestContributionsAreShapleyValues(t *testing.T) {
 				if scored != RowsToScore(test.columns, 16) {
 					t.Errorf("%d rows were scored, and %d announced", scored, RowsToScore(test.columns, 16))
 				}
-				if again, _ := Contributions(row, background, each(test.f), func(int) error { return nil }); !slices.Equal(got, again) {
+				if again, _ := ShapleyValues(row, background, each(test.f), func(int) error { return nil }); !slices.Equal(got, again) {
 					t.Error("the same row gets other contributions")
 				}
 				row.Release()

@@ -8,7 +8,7 @@ const maxAutoStats = 1 << 21
 
 // defaultArchitecture returns the architecture for a job that names none. It prefers "auto", which learns best without tuning. If
 // there are too many classes for "auto", it returns "softmax", which learns all classes together.
-func (c *chooser) defaultArchitecture() string {
+func (c *settingsChooser) defaultArchitecture() string {
 	inputs := 1
 	for _, f := range c.found {
 		inputs += f.inputCount()

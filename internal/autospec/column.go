@@ -266,7 +266,7 @@ func (c *column) summarize(ends []int) columnSummary {
 	f.steady = f.rising && 10*steps >= 9*(f.n-1)
 	f.sorted = 20*falls <= f.n
 	if c.kind == number && f.n >= minRising && f.distinct > 2 {
-		f.unit = unixUnit(c.name, &f)
+		f.unit = unixTimeUnitsPerSecond(c.name, &f)
 	}
 	return f
 }
@@ -279,7 +279,7 @@ func (f *columnSummary) isRowNumber(name string, rows int) bool {
 	}
 	dense := rows > 0 && f.high-f.low < 1.5*float64(rows)
 	nameless := name == "c0" // a data frame's index column has no name in CSV, and may have been shuffled
-	return f.rising && (f.steady || dense || idLike(name)) || indexName(name) || nameless && dense && f.n >= minUnique
+	return f.rising && (f.steady || dense || nameSuggestsID(name)) || isRowNumberName(name) || nameless && dense && f.n >= minUnique
 }
 
 // addText updates the facts with one text value.
@@ -315,13 +315,13 @@ const (
 	minRising = 10
 )
 
-// unixUnit returns the units per second if a column's numbers are Unix times, and 0 otherwise. Unless the column's name
+// unixTimeUnitsPerSecond returns the units per second if a column's numbers are Unix times, and 0 otherwise. Unless the column's name
 // suggests a time, its values must be nearly sorted and lie between the years 2000 and 2039.
-func unixUnit(name string, f *columnSummary) float64 {
+func unixTimeUnitsPerSecond(name string, f *columnSummary) float64 {
 	low, high := 315_532_800.0, 4_102_444_800.0 // Unix seconds from the year 1980 to 2100
-	if !timeLike(name) {
+	if !nameSuggestsTime(name) {
 		low, high = 946_684_800, 2_177_452_800
-		if !f.sorted || idLike(name) || f.steady {
+		if !f.sorted || nameSuggestsID(name) || f.steady {
 			return 0
 		}
 	}
@@ -333,8 +333,8 @@ func unixUnit(name string, f *columnSummary) float64 {
 	return 0
 }
 
-// idLike reports whether a column's name suggests an id, a code or a serial number.
-func idLike(name string) bool {
+// nameSuggestsID reports whether a column's name suggests an id, a code or a serial number.
+func nameSuggestsID(name string) bool {
 	last := strings.FieldsFunc(name, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
 	if len(last) == 0 {
 		return false
@@ -352,8 +352,8 @@ func idLike(name string) bool {
 	return false
 }
 
-// indexName reports whether a column has a name that pandas, Arrow or R gives to row numbers.
-func indexName(name string) bool {
+// isRowNumberName reports whether a column has a name that pandas, Arrow or R gives to row numbers.
+func isRowNumberName(name string) bool {
 	switch strings.ToLower(strings.TrimSpace(name)) {
 	case "", "unnamed: 0", "unnamed: 0.1", "unnamed:0", "index", "level_0", "__index_level_0__", "rownames", "row.names", "row_names", "rowname", "row_number", "rownumber", "rownum", "rowid", "row_id", "row":
 		return true
@@ -361,8 +361,8 @@ func indexName(name string) bool {
 	return false
 }
 
-// timeLike reports whether a column's name suggests a time.
-func timeLike(name string) bool {
+// nameSuggestsTime reports whether a column's name suggests a time.
+func nameSuggestsTime(name string) bool {
 	name = strings.ToLower(name)
 	for _, w := range []string{"time", "date", "_at", "_ts", "epoch"} {
 		if strings.Contains(name, w) {

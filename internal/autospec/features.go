@@ -13,7 +13,7 @@ import (
 const maxWords, autoWords = 64, 256
 
 // wordsPerText returns the number of words that the job reads of each text.
-func (c *chooser) wordsPerText() int {
+func (c *settingsChooser) wordsPerText() int {
 	if k := c.s.Architecture.Kind; k != "" && k != tidemill.Auto {
 		return maxWords
 	}
@@ -21,7 +21,7 @@ func (c *chooser) wordsPerText() int {
 }
 
 // buildFeatures converts the chosen columns to features, in the form that the job's architecture needs.
-func (c *chooser) buildFeatures() []tidemill.FeatureSpec {
+func (c *settingsChooser) buildFeatures() []tidemill.FeatureSpec {
 	b := featureBuilder{auto: c.s.Architecture.Kind == tidemill.Auto, rows: c.choice.Rows, names: c.examinedColumns()}
 	for _, f := range c.found {
 		switch f.as {
@@ -49,7 +49,7 @@ func (c *chooser) buildFeatures() []tidemill.FeatureSpec {
 			if f.clock {
 				at := hoursExpr(f.name)
 				c.addComputedNumber(&b, f.name+".hours", at)
-				b.add(tidemill.FeatureSpec{Column: c.addColumn(&b, f.name+".hour", "FLOOR("+at+")"), Hash: &tidemill.HashSpec{}})
+				b.add(tidemill.FeatureSpec{Column: c.addComputedColumn(&b, f.name+".hour", "FLOOR("+at+")"), Hash: &tidemill.HashSpec{}})
 			}
 			for _, part := range f.parts {
 				b.add(tidemill.FeatureSpec{Name: b.unusedName(f.name + "." + part), Column: f.name, Part: part})
@@ -60,7 +60,7 @@ func (c *chooser) buildFeatures() []tidemill.FeatureSpec {
 }
 
 // examinedColumns returns the set of the columns that have been looked at.
-func (c *chooser) examinedColumns() map[string]bool {
+func (c *settingsChooser) examinedColumns() map[string]bool {
 	all := map[string]bool{}
 	for _, u := range c.choice.Columns {
 		all[u.Name] = true
@@ -73,16 +73,16 @@ func hoursExpr(column string) string {
 	return "EXTRACT(EPOCH FROM CAST('1970-01-01 ' || TRIM(" + quoteColumn(column) + ") AS TIMESTAMP)) / 3600"
 }
 
-// addColumn adds a computed column to the job and returns its name, which is the requested name or a variant of it.
-func (c *chooser) addColumn(b *featureBuilder, want, expr string) string {
+// addComputedColumn adds a computed column to the job and returns its name, which is the requested name or a variant of it.
+func (c *settingsChooser) addComputedColumn(b *featureBuilder, want, expr string) string {
 	name := b.unusedName(want)
 	c.s.Columns = append(slices.Clip(c.s.Columns), tidemill.MemorySpec{Name: name, Expr: expr})
 	return name
 }
 
 // addComputedNumber adds a computed numeric column to the job, and a feature for it.
-func (c *chooser) addComputedNumber(b *featureBuilder, want, expr string) {
-	b.addNumeric(featureColumn{name: c.addColumn(b, want, expr)})
+func (c *settingsChooser) addComputedNumber(b *featureBuilder, want, expr string) {
+	b.addNumeric(featureColumn{name: c.addComputedColumn(b, want, expr)})
 }
 
 type featureBuilder struct {

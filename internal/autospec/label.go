@@ -35,8 +35,8 @@ type Labels struct {
 	kept    *labelSample   // sample of rows for the leak check; nil unless EnableSampling was called
 }
 
-// NewLabels returns empty counts for a column.
-func NewLabels(column string) *Labels {
+// NewLabelCounts returns empty counts for a column.
+func NewLabelCounts(column string) *Labels {
 	return &Labels{column: column, counts: map[string]int{}, whole: true, words: map[string]int{}}
 }
 
@@ -97,17 +97,17 @@ func (l *Labels) areTextTimes() bool {
 // Rows returns the numbers of rows with and without a label.
 func (l *Labels) Rows() (with, without int) { return l.rows, l.missing }
 
-// classesAmongMissing treats a placeholder such as NA as a class if it has the same form as all other labels. Examples
+// treatPlaceholdersAsClasses treats a placeholder such as NA as a class if it has the same form as all other labels. Examples
 // are NA among the regions AS and EU, Na among Ca and Fe, and "-" next to "+". Next to yes and no, or to names of
 // another form, it still means a missing label.
-func (l *Labels) classesAmongMissing() {
+func (l *Labels) treatPlaceholdersAsClasses() {
 	if l.many || len(l.counts) == 0 {
 		return
 	}
-	for _, w := range byCount(l.words) {
+	for _, w := range sortByFrequency(l.words) {
 		alike := strings.TrimSpace(w) == w && (strings.EqualFold(w, "na") || w == "-")
 		for v := range l.counts {
-			alike = alike && sameForm(w, v) && !oneOf(positives, v) && !oneOf(negatives, v)
+			alike = alike && looksLikeSameCodeList(w, v) && !matchesAnyWord(positives, v) && !matchesAnyWord(negatives, v)
 		}
 		if alike {
 			l.counts[w] = l.words[w]
@@ -117,9 +117,9 @@ func (l *Labels) classesAmongMissing() {
 	}
 }
 
-// sameForm reports whether v and w could be codes from the same list: both are symbols, or both are short words in the
+// looksLikeSameCodeList reports whether v and w could be codes from the same list: both are symbols, or both are short words in the
 // same letter case.
-func sameForm(w, v string) bool {
+func looksLikeSameCodeList(w, v string) bool {
 	if w == "-" {
 		return len(v) == 1 && !unicode.IsLetter(rune(v[0])) && !unicode.IsDigit(rune(v[0]))
 	}
@@ -135,8 +135,8 @@ func sameForm(w, v string) bool {
 	return len(v) <= 2 && unicode.IsUpper(rune(v[0])) && v[1:] == strings.ToLower(v[1:]) // w is capitalized like the element symbol Na
 }
 
-// oneOf reports whether the label v is in words, ignoring case and surrounding spaces.
-func oneOf(words []string, v string) bool {
+// matchesAnyWord reports whether the label v is in words, ignoring case and surrounding spaces.
+func matchesAnyWord(words []string, v string) bool {
 	return slices.Contains(words, strings.ToLower(strings.TrimSpace(v)))
 }
 
@@ -156,7 +156,7 @@ func (l *Labels) centeringOffset() float64 {
 
 // chooseOffset sets label.offset for a regression label that needs it. An existing model keeps its offset, so that it
 // can warm start.
-func (c *chooser) chooseOffset(l *Labels) {
+func (c *settingsChooser) chooseOffset(l *Labels) {
 	s := &c.s.Label
 	if s.Type != tidemill.Regression || s.Offset != 0 {
 		return
@@ -190,7 +190,7 @@ var (
 )
 
 // inferLabel infers the task (binary, multiclass or regression) and completes the label spec.
-func (c *chooser) inferLabel(f arrow.Field, l *Labels) error {
+func (c *settingsChooser) inferLabel(f arrow.Field, l *Labels) error {
 	s, k := &c.s.Label, kindOf(f.Type)
 	if k == list || k == other || k == moment {
 		return tidemill.Invalid("column %q is of type %s and cannot be a label", "choose a numeric, text or boolean column", f.Name, f.Type)
@@ -201,11 +201,11 @@ func (c *chooser) inferLabel(f arrow.Field, l *Labels) error {
 	if s.Missing == "" {
 		s.Missing = tidemill.MissingSkip
 	}
-	l.classesAmongMissing()
+	l.treatPlaceholdersAsClasses()
 	if l.missing > 0 && l.rows > 0 {
 		c.note("%d of %d rows have no label and are skipped", l.missing, l.missing+l.rows)
 	}
-	values := byCount(l.counts)
+	values := sortByFrequency(l.counts)
 	specified := s.Type != "" || len(s.Positive)+len(s.Negative) > 0 || s.AtLeast != nil || len(s.Classes) > 0
 	switch {
 	case s.Type == tidemill.Regression || s.AtLeast != nil || len(s.Classes) > 0 || len(s.Positive)+len(s.Negative) > 0:
@@ -247,13 +247,13 @@ func (c *chooser) inferLabel(f arrow.Field, l *Labels) error {
 
 // tooFewForBinary reports whether a numeric label has too little data to be called binary: no rows at all, or fewer than 20 rows
 // that include fractions.
-func (c *chooser) tooFewForBinary(k columnKind, values []string, l *Labels) bool {
+func (c *settingsChooser) tooFewForBinary(k columnKind, values []string, l *Labels) bool {
 	return k == number && (len(values) == 0 || !l.whole && l.rows < 20)
 }
 
 // numbersAreClasses reports whether numeric labels are class ids: a few consecutive integers from 0, none much rarer
 // than the others. Ratings, counts and sizes are better learned by regression, which uses their order.
-func (c *chooser) numbersAreClasses(values []string, l *Labels) bool {
+func (c *settingsChooser) numbersAreClasses(values []string, l *Labels) bool {
 	if l.many || !l.whole || len(values) < 3 || len(values) > 100 || len(values)*5 > l.rows {
 		return false
 	}
@@ -265,7 +265,7 @@ func (c *chooser) numbersAreClasses(values []string, l *Labels) bool {
 	return true
 }
 
-func (c *chooser) setBinaryLabel(k columnKind, values []string, l *Labels) error {
+func (c *settingsChooser) setBinaryLabel(k columnKind, values []string, l *Labels) error {
 	s := &c.s.Label
 	s.Type = tidemill.Binary
 	if k == boolean {
@@ -296,7 +296,7 @@ func (c *chooser) setBinaryLabel(k columnKind, values []string, l *Labels) error
 		return nil
 	}
 	if len(l.counts) == 1 {
-		c.note("all sampled rows have the label %q; a model needs at least two classes to learn", byCount(l.counts)[0])
+		c.note("all sampled rows have the label %q; a model needs at least two classes to learn", sortByFrequency(l.counts)[0])
 	}
 	c.choice.Label = fmt.Sprintf("yes or no (binary): positive is %q (%s), negative is %q", yes, why, s.Negative[0])
 	return nil
@@ -325,13 +325,13 @@ func pickPositiveClass(k columnKind, values []string) (yes, why string) {
 		return b, "the other value is its negation"
 	case isNegationOf(b, a):
 		return a, "the other value is its negation"
-	case oneOf(positives, a) != oneOf(positives, b):
-		if oneOf(positives, a) {
+	case matchesAnyWord(positives, a) != matchesAnyWord(positives, b):
+		if matchesAnyWord(positives, a) {
 			return a, "a usual name for the positive class"
 		}
 		return b, "a usual name for the positive class"
-	case oneOf(negatives, a) != oneOf(negatives, b):
-		if oneOf(negatives, a) {
+	case matchesAnyWord(negatives, a) != matchesAnyWord(negatives, b):
+		if matchesAnyWord(negatives, a) {
 			return b, "the other value is a usual name for the negative class"
 		}
 		return a, "the other value is a usual name for the negative class"
@@ -346,7 +346,7 @@ func isNegationOf(no, yes string) bool {
 	return ok && yes != "" && slices.Contains([]string{"not", "no", "non", "un", "in", "dis", "never", "without"}, strings.TrimRight(rest, " _-."))
 }
 
-func (c *chooser) setClasses(k columnKind, values []string, l *Labels) error {
+func (c *settingsChooser) setClasses(k columnKind, values []string, l *Labels) error {
 	s := &c.s.Label
 	const most = 1000
 	switch {
@@ -382,7 +382,7 @@ func formatClasses(classes []string) string {
 
 // matchPreviousLabel makes an inferred label consistent with the model's previous version. The positive class stays positive. Known
 // classes keep their positions, and new classes are appended. A regression label stays a regression label.
-func (c *chooser) matchPreviousLabel(former *tidemill.LabelSpec) {
+func (c *settingsChooser) matchPreviousLabel(former *tidemill.LabelSpec) {
 	s := &c.s.Label
 	if former == nil || former.Column != s.Column || former.AtLeast != nil {
 		return
@@ -424,7 +424,7 @@ func (c *chooser) matchPreviousLabel(former *tidemill.LabelSpec) {
 // InferTask completes s from the counts of the label's values, as InferSettings does. It returns a description of the inferred
 // task. The error wraps tidemill.ErrInvalid.
 func InferTask(s *tidemill.LabelSpec, f arrow.Field, l *Labels) (label string, notes []string, err error) {
-	c := &chooser{s: &tidemill.Spec{Label: *s}, choice: &tidemill.Choice{}}
+	c := &settingsChooser{s: &tidemill.Spec{Label: *s}, choice: &tidemill.Choice{}}
 	if err = c.inferLabel(f, l); err == nil {
 		c.chooseOffset(l)
 	}

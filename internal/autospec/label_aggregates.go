@@ -44,8 +44,8 @@ type LabelAggregates struct {
 	Correlation float64
 }
 
-// With returns a copy of s with the windowed aggregates, and a feature for each.
-func (e *LabelAggregates) With(s *tidemill.Spec) *tidemill.Spec {
+// AddToSpec returns a copy of s with the windowed aggregates, and a feature for each.
+func (e *LabelAggregates) AddToSpec(s *tidemill.Spec) *tidemill.Spec {
 	c := withDefaults(s)
 	c.Columns, c.Time.Column = append(c.Columns, e.Columns...), cmp.Or(e.Time, s.Time.Column)
 	for _, m := range e.Columns {
@@ -76,17 +76,17 @@ func DescribeAggregate(m *tidemill.MemorySpec) string {
 	return text
 }
 
-// TryEarlier trains on the given rows with and without windowed aggregates of the label, and returns the aggregates
+// TryLabelAggregates trains on the given rows with and without windowed aggregates of the label, and returns the aggregates
 // that lower the loss. Choose must have filled in the features of s. The result has no columns if no aggregate helps.
-func TryEarlier(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (LabelAggregates, error) {
-	sets, err := labelWindows(s, schema, log)
+func TryLabelAggregates(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (LabelAggregates, error) {
+	sets, err := candidateLabelWindows(s, schema, log)
 	if err != nil || len(sets) == 0 || countRows(log) < minEarlierRows {
 		return LabelAggregates{}, err
 	}
 	var labels []float32
-	losses, err := inParallel(ctx, 2, func(ctx context.Context, i int) ([]float64, error) {
+	losses, err := runTrialsInParallel(ctx, 2, func(ctx context.Context, i int) ([]float64, error) {
 		if i == 1 {
-			return Losses(ctx, sets[0].With(s), schema, log)
+			return Losses(ctx, sets[0].AddToSpec(s), schema, log)
 		}
 		l, err := runTrial(ctx, withDefaults(s), schema, log, math.MaxInt64, nil)
 		if err != nil {
@@ -103,7 +103,7 @@ func TryEarlier(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log
 	for i, set := range sets {
 		with := LabelAggregates{Columns: slices.Concat(chosen.Columns, set.Columns), Time: cmp.Or(set.Time, chosen.Time)}
 		if i > 0 {
-			if got, err = Losses(ctx, with.With(s), schema, log); err != nil {
+			if got, err = Losses(ctx, with.AddToSpec(s), schema, log); err != nil {
 				return LabelAggregates{}, err
 			}
 		}
@@ -141,8 +141,8 @@ func autocorrelation(values []float32, lag int) float64 {
 	return product / squares
 }
 
-// labelWindows returns the sets of windows that are worth a trial: one over all rows, then one for each key.
-func labelWindows(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) ([]LabelAggregates, error) {
+// candidateLabelWindows returns the sets of windows that are worth a trial: one over all rows, then one for each key.
+func candidateLabelWindows(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) ([]LabelAggregates, error) {
 	label, delay := s.Label.Column, s.Label.Delay
 	if delay.Forever || len(label) > maxKeyName {
 		return nil, nil
@@ -157,10 +157,10 @@ func labelWindows(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatc
 			sets = append(sets, LabelAggregates{Columns: columns, Time: clock})
 		}
 	}
-	clock, times := timeColumn(s, schema, log)
+	clock, times := findSortedTimeColumn(s, schema, log)
 	if delay.Time == 0 {
 		tieClock := "" // windows in rows need a time only to hide the labels of rows with equal times
-		if edition.HiddenTies.In(s.Rules) && delay.IsZero() && hasTies(times) {
+		if edition.HiddenTies.In(s.Rules) && delay.IsZero() && hasManyEqualTimes(times) {
 			tieClock = clock
 		}
 		add(tieClock,
@@ -183,19 +183,19 @@ func labelWindows(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatc
 			tidemill.MemorySpec{Name: name + "_mean_" + windowed.Span(within), Mean: label, By: by, Within: within})
 	}
 	if delay.Time > 0 {
-		gap, _ := typicalGap(make([]uint64, len(times)), times)
+		gap, _ := medianTimeGapPerID(make([]uint64, len(times)), times)
 		inTime(label, nil, gap)
 	}
-	keys, err := labelKeys(s, schema, log, times)
+	keys, err := labelGroupingColumns(s, schema, log, times)
 	for _, k := range keys {
 		inTime(label+"_by_"+k.column, []string{k.column}, k.gap)
 	}
 	return sets, err
 }
 
-// hasTies reports whether at least a tenth of the rows have the time of the row before them. Dates do not count, because
+// hasManyEqualTimes reports whether at least a tenth of the rows have the time of the row before them. Dates do not count, because
 // rows with one date need not have happened at once.
-func hasTies(times []int64) bool {
+func hasManyEqualTimes(times []int64) bool {
 	const day = 24 * 60 * 60 * 1000
 	ties := 0
 	for i := 1; i < len(times); i++ {
@@ -206,16 +206,16 @@ func hasTies(times []int64) bool {
 	return ties > 0 && 10*ties >= len(times)
 }
 
-// labelKey is a column whose values repeat, so that earlier labels can be grouped by it.
-type labelKey struct {
+// labelGroupingColumn is a column whose values repeat, so that earlier labels can be grouped by it.
+type labelGroupingColumn struct {
 	column string
 	values int
 	gap    int64 // the median time between two rows with the same value, in milliseconds
 }
 
-func labelKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, times []int64) ([]labelKey, error) {
+func labelGroupingColumns(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, times []int64) ([]labelGroupingColumn, error) {
 	var (
-		keys   []labelKey
+		keys   []labelGroupingColumn
 		reader feature.Reader
 	)
 	for _, c := range s.Choice.Columns {
@@ -230,23 +230,23 @@ func labelKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, 
 			}
 			rest = rest[rows.NumRows():]
 		}
-		if gap, values := typicalGap(ids, times); values > 1 && len(ids) >= minRowsPerValue*values {
-			keys = append(keys, labelKey{c.Name, values, gap})
+		if gap, values := medianTimeGapPerID(ids, times); values > 1 && len(ids) >= minRowsPerValue*values {
+			keys = append(keys, labelGroupingColumn{c.Name, values, gap})
 		}
 	}
 	// Prefer categorical columns: text usually identifies an entity, while a number may be a measurement.
-	text := func(k labelKey) int {
+	text := func(k labelGroupingColumn) int {
 		if slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.Name == k.column && c.As == tidemill.AsCategory }) {
 			return 1
 		}
 		return 0
 	}
-	slices.SortStableFunc(keys, func(a, b labelKey) int { return cmp.Or(text(b)-text(a), b.values-a.values) })
+	slices.SortStableFunc(keys, func(a, b labelGroupingColumn) int { return cmp.Or(text(b)-text(a), b.values-a.values) })
 	return keys[:min(len(keys), maxLabelKeys)], nil
 }
 
-// typicalGap returns the median time between a row and the one before it with the same id, and the number of different ids.
-func typicalGap(ids []uint64, times []int64) (gap int64, values int) {
+// medianTimeGapPerID returns the median time between a row and the one before it with the same id, and the number of different ids.
+func medianTimeGapPerID(ids []uint64, times []int64) (gap int64, values int) {
 	last := map[uint64]int64{}
 	var gaps []int64
 	for i, t := range times {

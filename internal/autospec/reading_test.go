@@ -96,7 +96,7 @@ func TestPositiveClassStays(t *testing.T) {
 		},
 	} {
 		schema, sample := table(t, rowsOf("x,y", 400, func(_ int, r *rand.Rand) []any { return []any{r.Float64(), tt.values[r.IntN(len(tt.values))]} }))
-		labels := autospec.NewLabels("y")
+		labels := autospec.NewLabelCounts("y")
 		for _, rec := range sample[0] {
 			labels.Add(rec)
 		}

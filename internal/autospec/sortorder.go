@@ -54,8 +54,8 @@ const (
 	maxTimesTried = 200
 )
 
-// NewOrder returns an SortDetector that has seen no rows. label is the name of the label column.
-func NewOrder(label string) *SortDetector { return &SortDetector{label: label} }
+// NewSortDetector returns an SortDetector that has seen no rows. label is the name of the label column.
+func NewSortDetector(label string) *SortDetector { return &SortDetector{label: label} }
 
 // Add updates the statistics with the next rows of the table.
 func (o *SortDetector) Add(rec arrow.RecordBatch) {
@@ -116,14 +116,14 @@ func textSortKey(s string) float64 {
 func (m *columnOrder) compare(x float64, s string, y float64, t string) int {
 	switch {
 	case x != y:
-		return 2*oneIf(x > y) - 1
+		return 2*boolToInt(x > y) - 1
 	case len(s)+len(t) == 0:
 		return 0
 	}
 	return cmpText(m.kind, s, t)
 }
 
-func oneIf(is bool) int {
+func boolToInt(is bool) int {
 	if is {
 		return 1
 	}
@@ -134,7 +134,7 @@ func oneIf(is bool) int {
 func (m *columnOrder) add(x float64, s string) {
 	if m.n > 0 {
 		step := m.compare(x, s, m.x, m.s)
-		m.falls, m.rises = m.falls+oneIf(step < 0), m.rises+oneIf(step > 0)
+		m.falls, m.rises = m.falls+boolToInt(step < 0), m.rises+boolToInt(step > 0)
 	}
 	if m.n == 0 || m.compare(x, s, m.most, m.mostText) >= 0 {
 		m.most, m.mostText = x, s
@@ -311,12 +311,12 @@ func (m *columnOrder) isRowNumber(rows int) bool {
 
 // holdsTimes reports whether the column's values are times.
 func (m *columnOrder) holdsTimes() bool {
-	return m.kind == moment || m.kind == text && m.times > 0 && m.times == m.tried || m.kind == number && timeLike(m.name) && m.low >= 315_532_800
+	return m.kind == moment || m.kind == text && m.times > 0 && m.times == m.tried || m.kind == number && nameSuggestsTime(m.name) && m.low >= 315_532_800
 }
 
 // nameSuggestsTimeOrder reports whether a column's name suggests that its values grow with time, as years and ids do.
 func nameSuggestsTimeOrder(name string) bool {
-	if timeLike(name) || idLike(name) || indexName(name) {
+	if nameSuggestsTime(name) || nameSuggestsID(name) || isRowNumberName(name) {
 		return true
 	}
 	name = strings.ToLower(name)
@@ -335,7 +335,7 @@ func (o *SortDetector) eventTimeColumn() (name string, against float64) {
 		}
 		share := m.inversionShare()
 		far := math.Abs(share - 0.5)
-		if !(far > 0.5-related) && (!timeLike(m.name) || secondaryTime(m.name)) {
+		if !(far > 0.5-related) && (!nameSuggestsTime(m.name) || nameSuggestsSecondaryTime(m.name)) {
 			continue
 		}
 		if name == "" || far > math.Abs(against-0.5) {
@@ -352,17 +352,17 @@ func nameSuggestsBirthDate(name string) bool {
 	return strings.Contains(name, "birth") || strings.Contains(name, "born") || strings.Contains(name, "dob")
 }
 
-// secondaryTime reports whether a column's name suggests a time other than the event time, such as an expiry date.
-func secondaryTime(name string) bool {
+// nameSuggestsSecondaryTime reports whether a column's name suggests a time other than the event time, such as an expiry date.
+func nameSuggestsSecondaryTime(name string) bool {
 	name = strings.ToLower(name)
 	return slices.ContainsFunc([]string{"expir", "valid", "due", "hire", "join", "since", "contract", "deadline", "until"}, func(w string) bool {
 		return strings.Contains(name, w)
 	})
 }
 
-// InTime decides how the added rows must be reordered for a job that needs them in time order, as one with a label delay
+// DecideTimeReorder decides how the added rows must be reordered for a job that needs them in time order, as one with a label delay
 // in event time does. It returns the zero ReorderDecision if they are in that order, or have no time.
-func (o *SortDetector) InTime() ReorderDecision {
+func (o *SortDetector) DecideTimeReorder() ReorderDecision {
 	name, _ := o.eventTimeColumn()
 	for _, m := range o.columns {
 		if m.name == o.label || !m.holdsTimes() || nameSuggestsBirthDate(m.name) {
@@ -371,7 +371,7 @@ func (o *SortDetector) InTime() ReorderDecision {
 		if m.isMostlyAscending() {
 			return ReorderDecision{}
 		}
-		if name == "" && !secondaryTime(m.name) {
+		if name == "" && !nameSuggestsSecondaryTime(m.name) {
 			name = m.name
 		}
 	}

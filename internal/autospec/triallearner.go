@@ -26,15 +26,15 @@ const (
 // Losses trains on the rows of one partition in order, and returns each row's loss from a prediction made before the
 // row was learned. Bad rows get NaN. s must have its defaults filled in and use architecture auto.
 func Losses(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) ([]float64, error) {
-	return lossesUntil(ctx, s, schema, log, math.MaxInt64, nil)
+	return holdoutLosses(ctx, s, schema, log, math.MaxInt64, nil)
 }
 
-// lossesUntil trains on the rows before row end, and returns the final model's loss on each remaining row; earlier rows
+// holdoutLosses trains on the rows before row end, and returns the final model's loss on each remaining row; earlier rows
 // get NaN. If end is math.MaxInt64, it trains on all rows and returns each row's loss from before the row was learned.
 //
 // If common is not nil, it carries the training from one call to the next, which must have the same spec, a later end
 // and a log that begins with the same batches. The results are the same as without it.
-func lossesUntil(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, end int64, common *checkpoint) ([]float64, error) {
+func holdoutLosses(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, end int64, common *trialCheckpoint) ([]float64, error) {
 	l, err := runTrial(ctx, s, schema, log, end, common)
 	if err != nil {
 		return nil, err
@@ -43,21 +43,21 @@ func lossesUntil(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, lo
 }
 
 // runTrial trains a model in this process on the rows before row end. It returns the learner, which holds the labels
-// and the losses that lossesUntil reports.
-func runTrial(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, end int64, common *checkpoint) (*trialLearner, error) {
+// and the losses that holdoutLosses reports.
+func runTrial(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, end int64, common *trialCheckpoint) (*trialLearner, error) {
 	m, err := model.Compile(s, schema)
 	if err != nil {
 		return nil, err
 	}
 	defer m.Close()
-	l, err := newLearner(m)
+	l, err := newTrialLearner(m)
 	if err != nil {
 		return nil, err
 	}
 	l.end = end
 	var pages *windowed.Pages
 	if m.Memory != nil {
-		pages = m.Memory.PagesUpTo(maxPages)
+		pages = m.Memory.PagesWithLimit(maxPages)
 	}
 	trained := 0 // number of leading batches that an earlier trial has learned
 	if common != nil && common.state != nil {
@@ -117,7 +117,7 @@ type trialLearner struct {
 	public  []byte
 }
 
-func newLearner(m *model.Model) (*trialLearner, error) {
+func newTrialLearner(m *model.Model) (*trialLearner, error) {
 	e, ok := m.Engine.(engine.StatefulModel)
 	if !ok {
 		return nil, tidemill.Invalid("architecture %s does not support trial training on a sample", "use auto", m.Spec.Architecture.Kind)
@@ -171,7 +171,7 @@ func (l *trialLearner) trainRows(ctx context.Context, b tidemill.Batch) error {
 		}
 		next := from + n
 		if before == 0 || l.end == math.MaxInt64 {
-			in, err := l.prepare(from, next)
+			in, err := l.prepareBatchInputs(from, next)
 			if err != nil {
 				return err
 			}
@@ -204,8 +204,8 @@ func (l *trialLearner) transform(rows arrow.RecordBatch) error {
 	return plan.Labels(&l.all, rows)
 }
 
-// prepare returns the model's inputs for the rows [from, to) of l.all, and fills in l.lookups and l.params for them.
-func (l *trialLearner) prepare(from, to int) (*engine.Inputs, error) {
+// prepareBatchInputs returns the model's inputs for the rows [from, to) of l.all, and fills in l.lookups and l.params for them.
+func (l *trialLearner) prepareBatchInputs(from, to int) (*engine.Inputs, error) {
 	var err error
 	if trees, ok := l.learned.(engine.PartlyFrozenState); ok {
 		l.public, err = trees.AppendPublicSince(l.public[:0], l.step.Frozen())
@@ -239,7 +239,7 @@ func (l *trialLearner) prepare(from, to int) (*engine.Inputs, error) {
 // train learns the rows [from, to) of l.all as one batch. final marks the last batch of the job.
 func (l *trialLearner) train(from, to int, final bool) error {
 	l.step.Final(final)
-	in, err := l.prepare(from, to)
+	in, err := l.prepareBatchInputs(from, to)
 	if err != nil {
 		return err
 	}

@@ -77,7 +77,7 @@ func TestEarlierLabelsAreChosenWhereTheyHelp(t *testing.T) {
 			if c.delay.Time > 0 {
 				s.Time.Column = "at"
 			}
-			got, err := autospec.TryEarlier(t.Context(), s, sensors, log)
+			got, err := autospec.TryLabelAggregates(t.Context(), s, sensors, log)
 			has := slices.ContainsFunc(got.Columns, func(m tidemill.MemorySpec) bool { return m.Name == c.want })
 			if err != nil || c.want == "" && len(got.Columns) > 0 || c.want != "" && (!has || got.Gain < .3) {
 				t.Errorf("%+v, %v; want %q", got, err, c.want)
@@ -92,7 +92,7 @@ func TestShortTrialsUseTheCorrelation(t *testing.T) {
 	for _, bounded := range []bool{false, true} {
 		s, log := readings(t, tidemill.Delay{Rows: 150}, wander(true, .997))
 		s.Train.UntilEnd = bounded
-		got, err := autospec.TryEarlier(t.Context(), s, sensors, log)
+		got, err := autospec.TryLabelAggregates(t.Context(), s, sensors, log)
 		if err != nil || bounded != (len(got.Columns) == 0) || !bounded && got.Correlation < .3 {
 			t.Errorf("bounded %v: %+v, %v", bounded, got, err)
 		}

@@ -63,12 +63,12 @@ type Key struct {
 // Columns returns the windowed aggregates that count rows by this key.
 func (k *Key) Columns() []tidemill.MemorySpec { return k.counts }
 
-// FindKeys searches consecutive rows of one partition for candidate keys. Choose must have filled in the features and
+// FindCandidateKeys searches consecutive rows of one partition for candidate keys. Choose must have filled in the features and
 // the Choice of s. The result has no keys if there is no time column or there are too few rows.
-func FindKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (*Keys, error) {
+func FindCandidateKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (*Keys, error) {
 	var times []int64
 	found := &Keys{}
-	if found.Time, times = timeColumn(s, schema, log); len(times) < minCountRows {
+	if found.Time, times = findSortedTimeColumn(s, schema, log); len(times) < minCountRows {
 		return found, nil
 	}
 	found.rows = len(times)
@@ -121,7 +121,7 @@ func (f *Keys) FindHelpful(ctx context.Context, s *tidemill.Spec, schema *arrow.
 	for i, k := range some.All {
 		with, got := append(slices.Clone(helpful), k), losses[i+1]
 		if len(helpful) > 0 { // measure the key together with the keys already accepted
-			if got, err = Losses(ctx, WithCounts(s, f.Time, with), schema, log); err != nil {
+			if got, err = Losses(ctx, WithWindowedCounts(s, f.Time, with), schema, log); err != nil {
 				return nil, 0, err
 			}
 		}
@@ -139,8 +139,8 @@ func (f *Keys) runTrials(ctx context.Context, s *tidemill.Spec, schema *arrow.Sc
 	if len(f.All) == 0 {
 		return nil, nil
 	}
-	return inParallel(ctx, len(f.All)+1, func(ctx context.Context, i int) ([]float64, error) {
-		return Losses(ctx, WithCounts(s, f.Time, f.All[max(0, i-1):i]), schema, log)
+	return runTrialsInParallel(ctx, len(f.All)+1, func(ctx context.Context, i int) ([]float64, error) {
+		return Losses(ctx, WithWindowedCounts(s, f.Time, f.All[max(0, i-1):i]), schema, log)
 	})
 }
 
@@ -150,8 +150,8 @@ func isSignificantlyLower(without, with []float64) bool {
 	return sure >= proven && less >= minGain || sure >= likely && less >= greatGain
 }
 
-// inParallel runs n trials on all processors, and returns their losses.
-func inParallel(ctx context.Context, n int, trial func(ctx context.Context, i int) ([]float64, error)) ([][]float64, error) {
+// runTrialsInParallel runs n trials on all processors, and returns their losses.
+func runTrialsInParallel(ctx context.Context, n int, trial func(ctx context.Context, i int) ([]float64, error)) ([][]float64, error) {
 	out := make([][]float64, n)
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(runtime.GOMAXPROCS(0))
@@ -181,8 +181,8 @@ func countRows(log []arrow.RecordBatch) (n int64) {
 	return n
 }
 
-// WithCounts returns a copy of s with the windowed counts of keys, and a feature for each count.
-func WithCounts(s *tidemill.Spec, clock string, keys []Key) *tidemill.Spec {
+// WithWindowedCounts returns a copy of s with the windowed counts of keys, and a feature for each count.
+func WithWindowedCounts(s *tidemill.Spec, clock string, keys []Key) *tidemill.Spec {
 	c := *s
 	c.Features, c.Columns = slices.Clone(s.Features), slices.Clone(s.Columns)
 	for _, k := range keys {
@@ -196,9 +196,9 @@ func WithCounts(s *tidemill.Spec, clock string, keys []Key) *tidemill.Spec {
 	return &c
 }
 
-// timeColumn returns the time column by which the rows are sorted, and the time of each row. It returns "" and nil if
+// findSortedTimeColumn returns the time column by which the rows are sorted, and the time of each row. It returns "" and nil if
 // there is no such column.
-func timeColumn(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (string, []int64) {
+func findSortedTimeColumn(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (string, []int64) {
 	names := []string{s.Time.Column}
 	if s.Time.Column == "" {
 		names = nil

@@ -69,7 +69,7 @@ func TestHelpful(t *testing.T) {
 	for _, tells := range testrun.SlowSize(t, []bool{true}, []bool{true, false}) {
 		log := payments(t, 12_000, tells)
 		s := chosen(t, log)
-		keys, err := autospec.FindKeys(s, schema, log)
+		keys, err := autospec.FindCandidateKeys(s, schema, log)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -94,7 +94,7 @@ func TestHelpful(t *testing.T) {
 		if len(helpful) != 1 || helpful[0].Column != "card" || gain < 0.1 {
 			t.Errorf("%+v help, by %.3f of the loss", helpful, gain)
 		}
-		with := autospec.WithCounts(s, keys.Time, helpful)
+		with := autospec.WithWindowedCounts(s, keys.Time, helpful)
 		if len(s.Columns) > 0 || s.Time.Column != "" || with.Time.Column != "ts" || len(with.Features) != len(s.Features)+len(with.Columns) {
 			t.Errorf("%+v becomes %+v", s, with)
 		}
@@ -107,7 +107,7 @@ func TestNothingToFind(t *testing.T) {
 	s := chosen(t, log)
 	few := log[0].NewSlice(0, 2000)
 	defer few.Release()
-	if keys, err := autospec.FindKeys(s, schema, []arrow.RecordBatch{few}); err != nil || len(keys.All) > 0 {
+	if keys, err := autospec.FindCandidateKeys(s, schema, []arrow.RecordBatch{few}); err != nil || len(keys.All) > 0 {
 		t.Errorf("few rows: %+v, %v", keys, err)
 	}
 	order := rand.New(rand.NewPCG(5, 6)).Perm(int(log[0].NumRows()))
@@ -116,11 +116,11 @@ func TestNothingToFind(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer mixed.Release()
-	if keys, err := autospec.FindKeys(s, schema, []arrow.RecordBatch{mixed}); err != nil || len(keys.All) > 0 {
+	if keys, err := autospec.FindCandidateKeys(s, schema, []arrow.RecordBatch{mixed}); err != nil || len(keys.All) > 0 {
 		t.Errorf("rows in no order: %+v, %v", keys, err)
 	}
 	s.Choice.Columns = slices.DeleteFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.As == tidemill.AsTime })
-	if keys, err := autospec.FindKeys(s, schema, log); err != nil || len(keys.All) > 0 {
+	if keys, err := autospec.FindCandidateKeys(s, schema, log); err != nil || len(keys.All) > 0 {
 		t.Errorf("no time: %+v, %v", keys, err)
 	}
 }

@@ -59,7 +59,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 	}
 	r := &backtestRun{cfg: cfg}
 	defer r.close()
-	for _, step := range []func(context.Context) error{r.findJoin, r.findDelay, r.loadSortedRows, r.findBounds} {
+	for _, step := range []func(context.Context) error{r.findLabelJoin, r.findLabelDelay, r.loadSortedRows, r.findScoredRange} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
@@ -79,14 +79,14 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 	}
 	var players []*contenderRun
 	for i := range entries {
-		p, err := newPlayer(ctx, r, &entries[i], store)
+		p, err := newContenderRun(ctx, r, &entries[i], store)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", entries[i].name, err)
 		}
 		defer p.close()
 		players = append(players, p)
 	}
-	board := newScores(r, players, period)
+	board := newScoreboard(r, players, period)
 	if board.baselines.series, err = newSeriesBaselines(r, players); err != nil {
 		return nil, err
 	}
@@ -108,25 +108,25 @@ func (r *backtestRun) note(format string, args ...any) {
 	r.notes = append(r.notes, fmt.Sprintf(format, args...))
 }
 
-// findJoin sets r.join if a compared job gets its labels by a join with another topic. All compared jobs and model
+// findLabelJoin sets r.join if a compared job gets its labels by a join with another topic. All compared jobs and model
 // files then get the joined label column.
-func (r *backtestRun) findJoin(context.Context) error {
+func (r *backtestRun) findLabelJoin(context.Context) error {
 	var owner string
 	for _, c := range r.cfg.Contenders {
 		switch {
 		case c.Join == nil:
 		case r.join == nil:
 			r.join, owner = c.Join, c.Name
-		case !r.join.same(c.Join):
+		case !r.join.sameDefinition(c.Join):
 			return tidemill.Invalid("%s and %s join rows and labels differently", "give both the same FROM and EXISTS, or backtest them separately", owner, c.Name)
 		}
 	}
 	return nil
 }
 
-// findDelay determines how late labels arrive. All contenders get the same delay, because it is a property of the
+// findLabelDelay determines how late labels arrive. All contenders get the same delay, because it is a property of the
 // stream.
-func (r *backtestRun) findDelay(context.Context) error {
+func (r *backtestRun) findLabelDelay(context.Context) error {
 	if r.cfg.Delay != nil {
 		r.delay = *r.cfg.Delay
 		return nil
@@ -166,7 +166,7 @@ func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 	cfg := &r.cfg
 	needed := r.delay.Time > 0 || cfg.Period.Time > 0 || cfg.From.isTime() || cfg.Until.isTime()
 	progress := func(rows int64) { cfg.Progress(rows, 0) }
-	if r.history, err = readHistory(ctx, cfg.Rows, r.eventTimeSpec(), needed, progress); err != nil {
+	if r.history, err = readPastRows(ctx, cfg.Rows, r.eventTimeSpec(), needed, progress); err != nil {
 		return err
 	}
 	h := r.history
@@ -174,14 +174,14 @@ func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 	case h.rows == 0:
 		return tidemill.Invalid("%s has no rows", "name a file or topic with labelled rows", cfg.Rows.Name)
 	case h.timeColumn() == "" && r.delay.Time > 0:
-		return h.noTime(fmt.Sprintf("labels arrive %s late", r.delay), "give --delay in rows, such as 50 rows")
+		return h.noTimeColumnError(fmt.Sprintf("labels arrive %s late", r.delay), "give --delay in rows, such as 50 rows")
 	case h.undated > 0:
 		r.note("%d rows have no readable time in column %q; each is replayed after the row that was written before it", h.undated, h.timeColumn())
 	}
 	if r.join == nil {
 		return nil
 	}
-	if r.labels, err = readHistory(ctx, cfg.Labels, tidemill.Spec{Time: tidemill.TimeSpec{Column: r.join.time, Zone: h.clock.Time.Zone}}, true, progress); err != nil {
+	if r.labels, err = readPastRows(ctx, cfg.Labels, tidemill.Spec{Time: tidemill.TimeSpec{Column: r.join.time, Zone: h.clock.Time.Zone}}, true, progress); err != nil {
 		return err
 	}
 	if r.labels.rows == 0 {
@@ -194,8 +194,8 @@ func (r *backtestRun) loadSortedRows(ctx context.Context) (err error) {
 	return err
 }
 
-// findBounds determines which rows are scored, and how many rows have a known label when scoring begins (the backlog).
-func (r *backtestRun) findBounds(ctx context.Context) (err error) {
+// findScoredRange determines which rows are scored, and how many rows have a known label when scoring begins (the backlog).
+func (r *backtestRun) findScoredRange(ctx context.Context) (err error) {
 	h := r.history
 	r.until = h.rows
 	if r.cfg.Until != (Position{}) {
@@ -203,7 +203,7 @@ func (r *backtestRun) findBounds(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := r.leaveOutUnsettled(); err != nil {
+	if err := r.excludeRowsAwaitingLabels(); err != nil {
 		return err
 	}
 	switch {
@@ -232,10 +232,10 @@ func (r *backtestRun) findBounds(ctx context.Context) (err error) {
 	return nil
 }
 
-// leaveOutUnsettled ends the replay before the rows whose interval for joining a label extends past the end of the
+// excludeRowsAwaitingLabels ends the replay before the rows whose interval for joining a label extends past the end of the
 // data. A label may still arrive for those rows, so scoring them as negative would favour a model that predicts too few
 // positives.
-func (r *backtestRun) leaveOutUnsettled() error {
+func (r *backtestRun) excludeRowsAwaitingLabels() error {
 	if r.join == nil {
 		return nil
 	}
@@ -247,7 +247,7 @@ func (r *backtestRun) leaveOutUnsettled() error {
 	if err != nil {
 		return err
 	}
-	if err := r.noteEarlyEnd(lastRow, lastLabel); err != nil {
+	if err := r.noteLabelsEndEarly(lastRow, lastLabel); err != nil {
 		return err
 	}
 	within := tidemill.Delay{Time: r.join.within}
@@ -352,7 +352,7 @@ const (
 func (r *backtestRun) reportPeriod() (tidemill.Delay, error) {
 	h, p, n := r.history, r.cfg.Period, r.until-r.from
 	if h.timeColumn() == "" && p.Time > 0 {
-		return p, h.noTime(fmt.Sprintf("--period %s is a time", p), "give a count such as 5000 rows")
+		return p, h.noTimeColumnError(fmt.Sprintf("--period %s is a time", p), "give a count such as 5000 rows")
 	}
 	if !p.IsZero() {
 		return p, nil

@@ -95,7 +95,7 @@ func config(t *testing.T, rows *Source, from, delay string, jobs ...string) (cfg
 		check(t, err)
 	}
 	if delay != "" {
-		d, err := spec.ParseDelay(delay)
+		d, err := spec.ParseLabelDelay(delay)
 		check(t, err)
 		cfg.Delay = &d
 	}
@@ -305,15 +305,15 @@ func TestLiveStateEqualsItsVersion(t *testing.T) {
 			r := &backtestRun{cfg: config(t, fileOf(csvOf(t, of)), "1000 rows", "20 rows", job)}
 			r.cfg.Progress = func(int64, int64) {}
 			defer r.close()
-			check(t, errors.Join(r.findDelay(ctx), r.loadSortedRows(ctx), r.findBounds(ctx)))
+			check(t, errors.Join(r.findLabelDelay(ctx), r.loadSortedRows(ctx), r.findScoredRange(ctx)))
 			store, err := snapshot.OpenBucket(ctx, "mem://")
 			check(t, err)
 			defer store.Close()
 			entries, err := r.prepareContenders(ctx, store)
 			check(t, err)
-			p, err := newPlayer(ctx, r, &entries[0], store)
+			p, err := newContenderRun(ctx, r, &entries[0], store)
 			check(t, err)
-			board := newScores(r, []*contenderRun{p}, tidemill.Delay{Rows: 1000})
+			board := newScoreboard(r, []*contenderRun{p}, tidemill.Delay{Rows: 1000})
 			check(t, r.runContenders(ctx, []*contenderRun{p}, board))
 			if all := board.meanLosses(board.all); all.Contenders[0].Ungated > 0.9*all.Constant {
 				t.Errorf("it has not learned: %+v", all)
@@ -327,7 +327,7 @@ func TestLiveStateEqualsItsVersion(t *testing.T) {
 			}
 			if trained, err := p.learner.trainRound(ctx, &p.q, p.learned, p.q.end, false); err != nil {
 				t.Fatal(err)
-			} else if p.learner.trainsAsItServes() && !slices.EqualFunc(trained, live.losses, func(a, b float32) bool { return math.Abs(float64(a-b)) < 1e-4 }) {
+			} else if p.learner.trainingLossEqualsServed() && !slices.EqualFunc(trained, live.losses, func(a, b float32) bool { return math.Abs(float64(a-b)) < 1e-4 }) {
 				t.Errorf("training has the losses %v, and serving %v", trained, live.losses)
 			}
 		})

@@ -28,11 +28,11 @@ func lossOf(l *tidemill.LabelSpec, prediction []float32, label float32) float64 
 	return metric.LogLoss(p, leastProbability)
 }
 
-// newConstant returns an untrained constant baseline for a job. The baseline computes the given loss.
-func newConstant(job *tidemill.Spec, loss string) *predict.ConstantBaseline {
+// newConstantBaseline returns an untrained constant baseline for a job. The baseline computes the given loss.
+func newConstantBaseline(job *tidemill.Spec, loss string) *predict.ConstantBaseline {
 	s := *job
 	s.Architecture.Loss = loss
-	return predict.NewConstant(&s, make([]float32, max(1, len(s.Label.Classes))), 0)
+	return predict.NewBaselineFromValues(&s, make([]float32, max(1, len(s.Label.Classes))), 0)
 }
 
 // baselines are the predictors that need no model. They receive each label at the same time as the contenders.
@@ -52,28 +52,28 @@ type baselines struct {
 type waitingLabel struct {
 	rank                int64
 	label, weight, last float32
-	place               seriesPlace
+	place               seriesAndStep
 }
 
-// seriesPlace identifies a row's series and its step. It is zero if the rows are not series.
-type seriesPlace struct {
+// seriesAndStep identifies a row's series and its step. It is zero if the rows are not series.
+type seriesAndStep struct {
 	key  uint64
 	step int64
 }
 
 func newBaselines(s *tidemill.Spec) *baselines {
 	b := &baselines{spec: s, after: map[float32]*predict.ConstantBaseline{}, last: float32(math.NaN())}
-	b.constant = b.newConstant()
+	b.constant = b.newConstantBaseline()
 	return b
 }
 
-func (b *baselines) newConstant() *predict.ConstantBaseline {
-	return newConstant(b.spec, engine.Loss(&tidemill.Spec{Label: b.spec.Label}))
+func (b *baselines) newConstantBaseline() *predict.ConstantBaseline {
+	return newConstantBaseline(b.spec, engine.Loss(&tidemill.Spec{Label: b.spec.Label}))
 }
 
 // losses returns the baselines' losses on a row. The argument known is the number of rows whose labels have arrived. If
 // this row's label will arrive later, the caller must then pass it to b.wait.
-func (b *baselines) losses(label float32, known int64, at seriesPlace) (constant, last, naive float64) {
+func (b *baselines) losses(label float32, known int64, at seriesAndStep) (constant, last, naive float64) {
 	regression := b.spec.Label.Type == tidemill.Regression
 	for ; len(b.waiting) > 0 && b.waiting[0].rank < known; b.waiting = b.waiting[1:] {
 		w := &b.waiting[0]
@@ -81,7 +81,7 @@ func (b *baselines) losses(label float32, known int64, at seriesPlace) (constant
 		b.constant.Losses(labels, weights, 0)
 		if !regression && !math.IsNaN(float64(w.last)) {
 			if b.after[w.last] == nil {
-				b.after[w.last] = b.newConstant()
+				b.after[w.last] = b.newConstantBaseline()
 			}
 			b.after[w.last].Losses(labels, weights, 0)
 		}
@@ -113,6 +113,6 @@ func (b *baselines) losses(label float32, known int64, at seriesPlace) (constant
 }
 
 // queueLabel queues the label of the row that b.losses scored last. The baselines learn the label once it has arrived.
-func (b *baselines) queueLabel(rank int64, label, weight float32, at seriesPlace) {
+func (b *baselines) queueLabel(rank int64, label, weight float32, at seriesAndStep) {
 	b.waiting = append(b.waiting, waitingLabel{rank, label, weight, b.last, at})
 }

@@ -63,9 +63,9 @@ func ContenderFromJob(name, file string, text []byte) (*Contender, error) {
 	return c, nil
 }
 
-// Draft returns the job's spec before defaults and inferred settings are added, or nil for a model file. The caller
+// SpecBeforeDefaults returns the job's spec before defaults and inferred settings are added, or nil for a model file. The caller
 // must not modify it.
-func (c *Contender) Draft() *tidemill.Spec { return c.draft }
+func (c *Contender) SpecBeforeDefaults() *tidemill.Spec { return c.draft }
 
 // AttachModelFile adds a model file that a job's columns refer to by name. If name is "", data is the job's graph file.
 func (c *Contender) AttachModelFile(name string, data []byte) {
@@ -77,9 +77,9 @@ func (c *Contender) AttachModelFile(name string, data []byte) {
 	}
 }
 
-// ModelFile returns the contender for a file that import accepts. Only the fields File, Columns, Positive and Label of
+// ContenderFromModelFile returns the contender for a file that import accepts. Only the fields File, Columns, Positive and Label of
 // o are used. Label is needed only in a backtest without jobs.
-func ModelFile(name string, data []byte, o jobs.Import) *Contender {
+func ContenderFromModelFile(name string, data []byte, o jobs.Import) *Contender {
 	o.Model, o.Topic, o.Sum = "imported", sampleTopic, checksum(data)
 	return &Contender{Name: name, imported: &o, files: [][]byte{data}}
 }
@@ -118,16 +118,16 @@ func (r *backtestRun) prepareContenders(ctx context.Context, store *blob.Bucket)
 		}
 	}
 	n := min(max(r.backlog, leastSample), mostSample)
-	entries, err := r.prepareOn(ctx, store, n)
+	entries, err := r.completeContenderSpecs(ctx, store, n)
 	if errors.Is(err, tidemill.ErrInvalid) && n < min(r.history.rows, mostSample) {
-		return r.prepareOn(ctx, store, mostSample)
+		return r.completeContenderSpecs(ctx, store, mostSample)
 	}
 	return entries, err
 }
 
-// prepareOn completes the specs of all contenders from the first n rows. Model files predict the label of the first
+// completeContenderSpecs completes the specs of all contenders from the first n rows. Model files predict the label of the first
 // job.
-func (r *backtestRun) prepareOn(ctx context.Context, store *blob.Bucket, n int64) ([]preparedContender, error) {
+func (r *backtestRun) completeContenderSpecs(ctx context.Context, store *blob.Bucket, n int64) ([]preparedContender, error) {
 	stream := mem.New(mem.Config{})
 	defer stream.Close()
 	topic, err := stream.Create(ctx, sampleTopic, 1, r.schema)
@@ -178,12 +178,12 @@ func (r *backtestRun) prepareOn(ctx context.Context, store *blob.Bucket, n int64
 			e.spec = &e.file.Spec
 		}
 	}
-	return entries, sameTask(entries)
+	return entries, checkLossesComparable(entries)
 }
 
-// sameTask returns an error if the contenders' losses are not comparable, because their label types or weights differ.
+// checkLossesComparable returns an error if the contenders' losses are not comparable, because their label types or weights differ.
 // The label values are compared later, row by row.
-func sameTask(entries []preparedContender) error {
+func checkLossesComparable(entries []preparedContender) error {
 	a := &entries[0]
 	at := slices.IndexFunc(entries, func(b preparedContender) bool {
 		return b.spec.Label.Type != a.spec.Label.Type || b.spec.Weight != a.spec.Weight

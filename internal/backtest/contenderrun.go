@@ -86,9 +86,9 @@ const (
 	fileRound = 256
 )
 
-func newPlayer(ctx context.Context, r *backtestRun, e *preparedContender, store *blob.Bucket) (_ *contenderRun, err error) {
+func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, store *blob.Bucket) (_ *contenderRun, err error) {
 	p := &contenderRun{preparedContender: e, r: r, skipped: map[string]int64{}, pace: updatePacer{step: max(1, r.cfg.Step), fixed: r.cfg.Step > 0}, predicted: math.MaxInt64}
-	if p.plan, p.windows, err = model.Plans(e.spec, r.schema); err != nil {
+	if p.plan, p.windows, err = model.CompileFeaturesAndWindows(e.spec, r.schema); err != nil {
 		return nil, err
 	}
 	schema := r.schema
@@ -105,7 +105,7 @@ func newPlayer(ctx context.Context, r *backtestRun, e *preparedContender, store 
 		return nil, err
 	}
 	loss := engine.Loss(e.spec)
-	p.judge = judge{q: &p.q, constant: newConstant(e.spec, loss), versions: map[int64]*frozenVersion{}, decided: p.recordChampionChange}
+	p.judge = judge{q: &p.q, constant: newConstantBaseline(e.spec, loss), versions: map[int64]*frozenVersion{}, decided: p.recordChampionChange}
 	if p.learner != nil {
 		p.judge.delay = e.spec.Label.Delay
 	}
@@ -173,7 +173,7 @@ func (p *contenderRun) enqueueChunk(c *chunk) (err error) {
 		rows, ranks = feature.DropRows(rows, bad), slices.DeleteFunc(ranks, func(rank int64) bool { return rank < 0 })
 	}
 	if p.windows != nil { // As in a worker, unlabelled rows count in the windows, and rows that fail the job's condition do not.
-		drop(p.windows.Excluded(rows))
+		drop(p.windows.RowsExcludedByCondition(rows))
 		drop(p.windows.Check(rows))
 		if rows, err = p.windows.Batch(p.pages, rows); err != nil {
 			return err
@@ -268,13 +268,13 @@ func (p *contenderRun) isUpdateDue(c *chunk, row, step int64) bool {
 // trainArrivedLabels trains on the rows whose labels have arrived, which are those numbered below the argument known. If p.pace
 // wants to measure the update's effect, it also predicts the following rows before and after training.
 func (p *contenderRun) trainArrivedLabels(ctx context.Context, known int64) error {
-	o, step, most := &p.probe, p.labelsPerUpdate(), order.RoundRows(&p.spec.Train)
+	o, step, most := &p.probe, p.labelsPerUpdate(), order.MaxRoundRows(&p.spec.Train)
 	if o.first < o.next && o.next <= known {
 		p.pace.recordProbe(&p.spec.Label, o, p.q.sliceRows(p.q.labels, o.first, o.next), most)
 	}
 	o.first, o.next, o.step = known, known, step
 	if p.updates {
-		o.next = min(p.q.end, known+p.pace.probeRows(step, most))
+		o.next = min(p.q.end, known+p.pace.probeRowCount(step, most))
 	}
 	if err := p.q.evaluate(&o.stale, p.learner, o.first, o.next); err != nil {
 		return err
@@ -284,7 +284,7 @@ func (p *contenderRun) trainArrivedLabels(ctx context.Context, known int64) erro
 		if err := p.trainRound(ctx, min(known, p.learned+p.maxRoundSize()), false); err != nil {
 			return err
 		}
-		if err := p.offerIfDue(); err != nil {
+		if err := p.makeVersionIfDue(); err != nil {
 			return err
 		}
 	}
@@ -307,7 +307,7 @@ func (p *contenderRun) trainRound(ctx context.Context, next int64, last bool) (e
 	case (p.learner == nil || updated && p.r.delay.IsZero()) && !math.IsNaN(float64(p.q.sliceRows(p.q.answered, first, next)[0])):
 		// The model has not changed since the rows were predicted, so the recorded losses still apply.
 		losses = p.q.sliceRows(p.q.answered, first, next)
-	case updated && !p.learner.trainsAsItServes():
+	case updated && !p.learner.trainingLossEqualsServed():
 		if err := p.q.evaluate(&p.other, p.learner, first, next); err != nil {
 			return err
 		}
@@ -319,7 +319,7 @@ func (p *contenderRun) trainRound(ctx context.Context, next int64, last bool) (e
 		if err != nil {
 			return err
 		}
-		p.pace.observe(&p.spec.Label, trained)
+		p.pace.updateMeanLoss(&p.spec.Label, trained)
 		if updated && losses == nil {
 			losses = trained
 			if int64(len(trained)) < next-first { // training skipped some bad rows, so the newest version is scored instead
@@ -333,17 +333,17 @@ func (p *contenderRun) trainRound(ctx context.Context, next int64, last bool) (e
 	switch {
 	case p.judge.line == nil || gate.Lag(p.judge.delay) == 0 || p.judge.newestAccepted() == 0:
 		return nil
-	case first >= p.predicted && p.atOwnDelay():
-		return p.judge.countAnswered(first, next)
+	case first >= p.predicted && p.usesJobLabelDelay():
+		return p.judge.reportRecordedLosses(first, next)
 	case p.caughtUp || p.q.rank(first) >= p.r.backlog/2: // The loss under the label delay is measured only from the second half of the backlog on.
-		return p.judge.countMarked(first, next, p.caughtUp)
+		return p.judge.reportDelayedLosses(first, next, p.caughtUp)
 	}
 	return nil
 }
 
-// atOwnDelay reports whether the replay's delay equals the job's label.delay. With a label join, the replay's delay may
+// usesJobLabelDelay reports whether the replay's delay equals the job's label.delay. With a label join, the replay's delay may
 // also include time.max_out_of_order.
-func (p *contenderRun) atOwnDelay() bool {
+func (p *contenderRun) usesJobLabelDelay() bool {
 	own, delay := p.spec.Label.Delay, p.r.delay
 	return own == delay || p.r.join != nil && own.Time > 0 && own.Time+p.spec.Time.MaxOutOfOrder == delay.Time
 }

@@ -17,15 +17,15 @@ func TestEdition4LearnsAsEdition3(t *testing.T) {
 		r := &backtestRun{cfg: config(t, fileOf(rows), "400 rows", "20 rows", job)}
 		r.cfg.Progress = func(int64, int64) {}
 		defer r.close()
-		check(t, errors.Join(r.findDelay(ctx), r.loadSortedRows(ctx), r.findBounds(ctx)))
+		check(t, errors.Join(r.findLabelDelay(ctx), r.loadSortedRows(ctx), r.findScoredRange(ctx)))
 		store, err := snapshot.OpenBucket(ctx, "mem://")
 		check(t, err)
 		defer store.Close()
 		entries, err := r.prepareContenders(ctx, store)
 		check(t, err)
-		p, err := newPlayer(ctx, r, &entries[0], store)
+		p, err := newContenderRun(ctx, r, &entries[0], store)
 		check(t, err)
-		check(t, r.runContenders(ctx, []*contenderRun{p}, newScores(r, []*contenderRun{p}, tidemill.Delay{Rows: 400})))
+		check(t, r.runContenders(ctx, []*contenderRun{p}, newScoreboard(r, []*contenderRun{p}, tidemill.Delay{Rows: 400})))
 		v, err := p.learner.server.Version()
 		check(t, err)
 		return v

@@ -51,10 +51,10 @@ type sortKey struct {
 	rows.RowRef
 }
 
-func newSpool() (*externalSorter, error) {
+func newExternalSorter() (*externalSorter, error) {
 	f, err := os.CreateTemp("", "tidemill-backtest-")
 	if err != nil {
-		return nil, spoolError(err)
+		return nil, tempFileError(err)
 	}
 	// Remove the name now, so that a crash leaves no file behind. On systems that cannot remove an open file, close
 	// does it.
@@ -62,7 +62,7 @@ func newSpool() (*externalSorter, error) {
 	return &externalSorter{file: f, limit: sortBytes}, nil
 }
 
-func spoolError(err error) error {
+func tempFileError(err error) error {
 	return fmt.Errorf("cannot use the temporary copy of the rows: %w (set TMPDIR to choose its directory)", err)
 }
 
@@ -146,7 +146,7 @@ func (s *externalSorter) write(rec arrow.RecordBatch, times []int64) (err error)
 		return err
 	}
 	if _, err := s.file.Write(s.buffer); err != nil {
-		return spoolError(err)
+		return tempFileError(err)
 	}
 	if len(s.runs) == 0 || times[0] < s.lastWrittenTime() {
 		s.runs = append(s.runs, nil)
@@ -166,7 +166,7 @@ func (s *externalSorter) loadTimes(p *runPiece, columns bool) (times []int64, en
 	words := make([]int64, (n+7)/8)
 	data := arrow.Int64Traits.CastToBytes(words)[:n]
 	if _, err := s.file.ReadAt(data, p.at); err != nil {
-		return nil, nil, spoolError(err)
+		return nil, nil, tempFileError(err)
 	}
 	return words[:p.rows], data[8*p.rows:], nil
 }
@@ -210,16 +210,16 @@ func (s *externalSorter) timeAtRank(rank int64) (int64, error) {
 	return low, nil
 }
 
-// A spoolReader merges the runs of a spool. It loads a run's first piece only when the merge reaches it.
-type spoolReader struct {
+// A sortedRunMerger merges the runs of a spool. It loads a run's first piece only when the merge reaches it.
+type sortedRunMerger struct {
 	s        *externalSorter
 	cursors  cursors
 	fit      *rows.SchemaConverter
 	decoders map[*arrow.Schema]*rows.Decoder
 }
 
-// A cursor is the position of a reader in a run.
-type cursor struct {
+// A sortedRunCursor is the position of a reader in a run.
+type sortedRunCursor struct {
 	run    int
 	pieces []runPiece        // remaining pieces of the run, starting with the current one
 	rec    arrow.RecordBatch // rows of the current piece; nil until it is loaded
@@ -228,7 +228,7 @@ type cursor struct {
 	batch  int // 1-based index of rec among the batches that the reader's next rows come from; 0 if it is not one of them
 }
 
-func (c *cursor) time() int64 {
+func (c *sortedRunCursor) time() int64 {
 	if c.rec == nil {
 		return c.pieces[0].first
 	}
@@ -236,31 +236,31 @@ func (c *cursor) time() int64 {
 }
 
 // cursors is a heap whose first element has the oldest row.
-type cursors []*cursor
+type cursors []*sortedRunCursor
 
 func (h cursors) Len() int      { return len(h) }
 func (h cursors) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
 func (h cursors) Less(i, j int) bool {
 	return cmp.Or(cmp.Compare(h[i].time(), h[j].time()), cmp.Compare(h[i].run, h[j].run)) < 0
 }
-func (h *cursors) Push(c any) { *h = append(*h, c.(*cursor)) }
+func (h *cursors) Push(c any) { *h = append(*h, c.(*sortedRunCursor)) }
 func (h *cursors) Pop() any {
 	c := (*h)[len(*h)-1]
 	*h = (*h)[:len(*h)-1]
 	return c
 }
 
-func (s *externalSorter) reader() *spoolReader {
-	r := &spoolReader{s: s, fit: rows.NewSchemaConverter(s.schema, nil), decoders: map[*arrow.Schema]*rows.Decoder{}}
+func (s *externalSorter) reader() *sortedRunMerger {
+	r := &sortedRunMerger{s: s, fit: rows.NewSchemaConverter(s.schema, nil), decoders: map[*arrow.Schema]*rows.Decoder{}}
 	for i, run := range s.runs {
-		heap.Push(&r.cursors, &cursor{run: i, pieces: run})
+		heap.Push(&r.cursors, &sortedRunCursor{run: i, pieces: run})
 	}
 	return r
 }
 
 // next returns the next rows in time order with their times, or io.EOF. The rows are garbage-collected and need no
 // Release.
-func (r *spoolReader) next() (arrow.RecordBatch, []int64, error) {
+func (r *sortedRunMerger) next() (arrow.RecordBatch, []int64, error) {
 	var (
 		from  []arrow.RecordBatch
 		refs  []rows.RowRef
@@ -296,9 +296,9 @@ func (r *spoolReader) next() (arrow.RecordBatch, []int64, error) {
 }
 
 // advance moves the cursor at the top of the heap forward by n rows within its piece.
-func (r *spoolReader) advance(c *cursor, n int) {
+func (r *sortedRunMerger) advance(c *sortedRunCursor, n int) {
 	if c.row += n; c.row == len(c.times) {
-		*c = (cursor{run: c.run, pieces: c.pieces[1:]})
+		*c = (sortedRunCursor{run: c.run, pieces: c.pieces[1:]})
 		if len(c.pieces) == 0 {
 			r.cursors[0] = r.cursors[len(r.cursors)-1]
 			r.cursors.Pop()
@@ -309,7 +309,7 @@ func (r *spoolReader) advance(c *cursor, n int) {
 	}
 }
 
-func (r *spoolReader) load(c *cursor) error {
+func (r *sortedRunMerger) load(c *sortedRunCursor) error {
 	p := &c.pieces[0]
 	times, encoded, err := r.s.loadTimes(p, true)
 	if err != nil {
@@ -320,7 +320,7 @@ func (r *spoolReader) load(c *cursor) error {
 	}
 	rec, err := r.decoders[p.schema].Decode(encoded)
 	if err != nil {
-		return spoolError(err)
+		return tempFileError(err)
 	}
 	defer rec.Release()
 	c.times = times

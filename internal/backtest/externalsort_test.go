@@ -38,7 +38,7 @@ func TestSpoolSorts(t *testing.T) {
 		"shuffled":      func(int) int64 { return r.Int64N(500) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, err := newSpool()
+			s, err := newExternalSorter()
 			check(t, err)
 			defer s.close()
 			s.limit = 64 << 10

@@ -84,15 +84,15 @@ func (j *judge) step(e gate.Event) error {
 func (j *judge) newVersion(m *predict.Model, cut int64) *frozenVersion {
 	v := &frozenVersion{Scorer: m.NewScorer(), finite: m.CheckFinite()}
 	if gate.Lag(j.delay) > 0 {
-		v.constant = predict.NewConstant(m.Spec(), j.constant.Values(), float64(cut))
+		v.constant = predict.NewBaselineFromValues(m.Spec(), j.constant.Values(), float64(cut))
 	}
 	return v
 }
 
-// offer passes a version to the gate. The argument cut is the number of rows that the version was trained on, and last
+// offerVersionToGate passes a version to the gate. The argument cut is the number of rows that the version was trained on, and last
 // is true if it has learned the whole backlog. If compare is true, the gate also gets the losses of the version and of
 // its predecessor on the newest rows.
-func (j *judge) offer(v *frozenVersion, cut int64, last, compare bool) error {
+func (j *judge) offerVersionToGate(v *frozenVersion, cut int64, last, compare bool) error {
 	j.made, j.cut = j.made+1, cut
 	if j.line == nil {
 		j.versions[j.made] = v
@@ -161,7 +161,7 @@ func (j *judge) reportLosses(first, next int64, live bool, losses []float32, upd
 		return nil
 	}
 	if next > first {
-		if err := j.countScored(first, next, live, prior, losses, updated); err != nil {
+		if err := j.reportScoredRowLosses(first, next, live, prior, losses, updated); err != nil {
 			return err
 		}
 	}
@@ -171,8 +171,8 @@ func (j *judge) reportLosses(first, next int64, live bool, losses []float32, upd
 	return j.step(gate.Answered{By: j.newestAccepted(), Unscored: [][]float32{q.sliceRows(q.labels, next, end)}})
 }
 
-// countScored does the work of count for the rows that the gate scores. prior begins with the baseline's losses on them.
-func (j *judge) countScored(first, next int64, live bool, prior, losses []float32, updated bool) (err error) {
+// reportScoredRowLosses does the work of count for the rows that the gate scores. prior begins with the baseline's losses on them.
+func (j *judge) reportScoredRowLosses(first, next int64, live bool, prior, losses []float32, updated bool) (err error) {
 	q := j.q
 	e := gate.Answered{
 		Range: tidemill.Range{First: first, Next: next}, By: j.newestAccepted(), Live: live, Updated: updated, Newest: losses,
@@ -198,10 +198,10 @@ func (j *judge) countScored(first, next int64, live bool, prior, losses []float3
 	return j.step(e)
 }
 
-// countMarked measures the loss under the label delay. It scores each row with the older version that the gate has
+// reportDelayedLosses measures the loss under the label delay. It scores each row with the older version that the gate has
 // marked for it, one that was trained about that delay earlier, and passes the losses to the gate. The rows must
 // already have been passed to j.count.
-func (j *judge) countMarked(first, next int64, live bool) error {
+func (j *judge) reportDelayedLosses(first, next int64, live bool) error {
 	q := j.q
 	marked := func(row int64) int64 {
 		if j.delay.Time > 0 {
@@ -231,10 +231,10 @@ func (j *judge) countMarked(first, next int64, live bool) error {
 	return nil
 }
 
-// countAnswered passes the gate the losses that were recorded when the given rows were predicted. It applies if the
-// replay uses the job's own label delay. Scoring the rows again with an older version, as countMarked does, would only
+// reportRecordedLosses passes the gate the losses that were recorded when the given rows were predicted. It applies if the
+// replay uses the job's own label delay. Scoring the rows again with an older version, as reportDelayedLosses does, would only
 // approximate the model that predicted them.
-func (j *judge) countAnswered(first, next int64) error {
+func (j *judge) reportRecordedLosses(first, next int64) error {
 	q := j.q
 	j.unmarked = true
 	return j.step(gate.Delayed{By: j.newestAccepted(), Live: true, Loss: q.sliceRows(q.answered, first, next), Prior: q.sliceRows(q.prior, first, next), Weights: q.sliceRows(q.weights, first, next)})

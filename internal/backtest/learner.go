@@ -19,7 +19,7 @@ import (
 )
 
 // A learner trains a job with the real worker and parameter server, in the caller's goroutine. Its input rows already
-// contain the windowed aggregates. It implements evaluator, and predicts like a replica that has all live updates.
+// contain the windowed aggregates. It implements rowScorer, and predicts like a replica that has all live updates.
 type learner struct {
 	job    tidemill.Spec // the job's settings, before the backtest overrides some of them
 	model  *model.Model
@@ -56,7 +56,7 @@ func newLearner(ctx context.Context, job *tidemill.Spec, schema *arrow.Schema, s
 	if l.server, err = ps.NewInline(ctx, ps.Config{Member: self, Bucket: store, Logger: slog.New(slog.DiscardHandler)}, a); err != nil {
 		return nil, err
 	}
-	l.live = predict.NewLive(l.model, l.server)
+	l.live = predict.NewLiveScorer(l.model, l.server)
 	l.worker, err = worker.NewInline(ctx, &a, l.model, l.server)
 	return l, err
 }
@@ -78,9 +78,9 @@ func (l *learner) trainRound(ctx context.Context, q *rowQueue, first, next int64
 	return l.worker.Train(ctx, next-first, last)
 }
 
-// trainsAsItServes reports whether the losses computed during a training round equal those of the served model just
+// trainingLossEqualsServed reports whether the losses computed during a training round equal those of the served model just
 // before that round.
-func (l *learner) trainsAsItServes() bool {
+func (l *learner) trainingLossEqualsServed() bool {
 	s := l.model.Spec
 	if l.model.EngineOwnsState() {
 		return !s.Label.Delay.IsZero()
@@ -88,7 +88,7 @@ func (l *learner) trainsAsItServes() bool {
 	return s.Optimizer.Average == nil && s.Architecture.Dropout == 0 && s.Architecture.Kind != tidemill.Graph
 }
 
-// Evaluate implements evaluator.
+// Evaluate implements rowScorer.
 func (l *learner) Evaluate(rows arrow.RecordBatch) (predictions, losses []float32, err error) {
 	if l.stale {
 		if err := l.live.Refresh(); err != nil {

@@ -29,16 +29,16 @@ type pastRows struct {
 	undated int64         // number of rows without a readable time; each gets the time of the row written before it
 }
 
-// readHistory reads a source and sorts it by the time column that the argument clock names. If clock names none, it
+// readPastRows reads a source and sorts it by the time column that the argument clock names. If clock names none, it
 // uses a timestamp column whose values rise. If no such column exists and the argument needed is true, it uses the
 // source's only timestamp column, whatever its order.
-func readHistory(ctx context.Context, src *Source, clock tidemill.Spec, needed bool, progress func(rows int64)) (_ *pastRows, err error) {
+func readPastRows(ctx context.Context, src *Source, clock tidemill.Spec, needed bool, progress func(rows int64)) (_ *pastRows, err error) {
 	h := &pastRows{source: src, clock: clock}
-	if h.externalSorter, err = newSpool(); err != nil {
+	if h.externalSorter, err = newExternalSorter(); err != nil {
 		return nil, err
 	}
 	var (
-		reader *feature.Clock
+		reader *feature.EventTimeReader
 		times  []int64
 		last   = int64(feature.NoTime)
 	)
@@ -47,7 +47,7 @@ func readHistory(ctx context.Context, src *Source, clock tidemill.Spec, needed b
 			return nil
 		}
 		if h.schema == nil || !rows.Same(h.schema, rec.Schema()) {
-			if reader, err = h.findClock(rec, needed); err != nil {
+			if reader, err = h.eventTimeReader(rec, needed); err != nil {
 				return err
 			}
 		}
@@ -89,8 +89,8 @@ func readHistory(ctx context.Context, src *Source, clock tidemill.Spec, needed b
 // timeColumn returns the name of the time column, or "".
 func (h *pastRows) timeColumn() string { return h.clock.Time.Column }
 
-// findClock returns a reader of event times for batches with the schema of rec, or nil if they have no time column.
-func (h *pastRows) findClock(rec arrow.RecordBatch, needed bool) (*feature.Clock, error) {
+// eventTimeReader returns a reader of event times for batches with the schema of rec, or nil if they have no time column.
+func (h *pastRows) eventTimeReader(rec arrow.RecordBatch, needed bool) (*feature.EventTimeReader, error) {
 	schema := rec.Schema()
 	if _, err := rows.Check(schema); err != nil {
 		return nil, fmt.Errorf("%s: %w", h.source.Name, err)
@@ -107,7 +107,7 @@ func (h *pastRows) findClock(rec arrow.RecordBatch, needed bool) (*feature.Clock
 		return nil, err
 	}
 	*name = f.Name
-	return feature.NewClock(&h.clock, schema), nil
+	return feature.NewEventTimeReader(&h.clock, schema), nil
 }
 
 // guessTime returns the first timestamp column whose values rise in rec. If there is none and the argument needed is
@@ -185,7 +185,7 @@ func (h *pastRows) rankOf(ctx context.Context, p Position) (int64, error) {
 		n, err := h.source.appended(ctx, p.time)
 		return min(n, h.rows), err
 	case h.timeColumn() == "":
-		return 0, h.noTime(p.text+" is a time", "give a count such as 5000 rows or a share such as 70%")
+		return 0, h.noTimeColumnError(p.text+" is a time", "give a count such as 5000 rows or a share such as 70%")
 	case p.zoned:
 		return h.countOlderThan(p.time.UnixMilli())
 	}
@@ -196,8 +196,8 @@ func (h *pastRows) rankOf(ctx context.Context, p Position) (int64, error) {
 	return h.countOlderThan(clock.ToInstant(p.time.UnixMicro()) / 1000)
 }
 
-// noTime returns the error for an option that needs event times when no time column is known.
-func (h *pastRows) noTime(what, otherwise string) error {
+// noTimeColumnError returns the error for an option that needs event times when no time column is known.
+func (h *pastRows) noTimeColumnError(what, otherwise string) error {
 	return &tidemill.InputError{What: what + ", and the time column of " + h.source.Name + " is not known", Remedy: "name it in --time, or " + otherwise}
 }
 

@@ -72,7 +72,7 @@ type Loss struct {
 	// contender, and with seasonal naive if there is one, in this order.
 	Differences []LossDifference `json:"differences"`
 	// Quantiles measures the intervals that clients would have got. It is nil if the contender has none.
-	Quantiles *evalmetrics.Quantiles `json:"quantiles,omitempty"`
+	Quantiles *evalmetrics.QuantileMetrics `json:"quantiles,omitempty"`
 }
 
 // A LossDifference is a contender's loss minus that of another predictor on the same rows. Below 0 the contender is better.
@@ -134,8 +134,8 @@ func (r *backtestRun) rowLocation(rank, ms int64) RowLocation {
 	return RowLocation{rank, utc(min(max(ms, firstTime), lastTime))}
 }
 
-// shortDelay returns d as text, with 6h for 6h0m0s.
-func shortDelay(d tidemill.Delay) string {
+// formatDelay returns d as text, with 6h for 6h0m0s.
+func formatDelay(d tidemill.Delay) string {
 	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }
 
@@ -146,7 +146,7 @@ func (r *backtestRun) result(players []*contenderRun, board *scoreboard) (*Resul
 	board.closePeriod()
 	out := &Result{
 		Source: filepath.Base(r.cfg.Rows.Name), TimeColumn: r.history.timeColumn(), Label: players[0].spec.Label.Column, Metric: LogLoss,
-		Delay: shortDelay(r.delay), Period: shortDelay(board.period), Backlog: r.backlog, Periods: board.periods,
+		Delay: formatDelay(r.delay), Period: formatDelay(board.period), Backlog: r.backlog, Periods: board.periods,
 	}
 	if players[0].spec.Label.Type == tidemill.Regression {
 		out.Metric = SquaredError
@@ -199,10 +199,10 @@ func (p *contenderRun) caveats() (notes []string) {
 		return append(notes, "the result holds only if the file was not trained on the scored rows")
 	}
 	s, delay := p.spec, p.r.delay
-	if !p.atOwnDelay() {
+	if !p.usesJobLabelDelay() {
 		notes = append(notes, fmt.Sprintf("the job has a label.delay of %s, and is replayed with a delay of %s", s.Label.Delay, delay))
 	}
-	if p.windows.ReadsEvents() && !delay.IsZero() && !delay.Forever && !p.follows {
+	if p.windows.HasNonLabelAggregates() && !delay.IsZero() && !delay.Forever && !p.follows {
 		notes = append(notes, "its windowed aggregates count each row at once, before its label arrives; in a cluster this needs stream.follow or a label join")
 	}
 	if c := &p.pace; p.updates && !c.fixed && !c.exact && c.labels > 2*c.updates*max(1, c.least) {

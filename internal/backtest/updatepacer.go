@@ -63,17 +63,17 @@ func (p *updatePacer) labelsPerUpdate(round int64) int64 {
 	return min(round, max(p.step, p.least))
 }
 
-// probeRows returns how many rows to predict before and after an update to measure its effect, or 0 for none. The
+// probeRowCount returns how many rows to predict before and after an update to measure its effect, or 0 for none. The
 // argument step is the number of labels in the update, and most is the size of the job's largest training round.
-func (p *updatePacer) probeRows(step, most int64) int64 {
+func (p *updatePacer) probeRowCount(step, most int64) int64 {
 	if p.fixed || p.exact || p.least >= most || p.losses == 0 || p.updates%3 != 0 {
 		return 0
 	}
 	return (step + 3) / 4
 }
 
-// observe adds the losses of a round to the moving mean p.loss.
-func (p *updatePacer) observe(l *tidemill.LabelSpec, losses []float32) {
+// updateMeanLoss adds the losses of a round to the moving mean p.loss.
+func (p *updatePacer) updateMeanLoss(l *tidemill.LabelSpec, losses []float32) {
 	unit := 1.0
 	if l.Type == tidemill.Regression {
 		unit = 2 // the engines' squared loss is half the squared error
@@ -97,7 +97,7 @@ type updateProbe struct {
 func (p *updatePacer) recordProbe(l *tidemill.LabelSpec, o *updateProbe, labels []float32, most int64) {
 	var change, gain float64
 	for i, label := range labels {
-		change += divergence(l, o.fresh.predictionsAt(i), o.stale.predictionsAt(i))
+		change += expectedStalenessLoss(l, o.fresh.predictionsAt(i), o.stale.predictionsAt(i))
 		gain += lossOf(l, o.stale.predictionsAt(i), label) - lossOf(l, o.fresh.predictionsAt(i), label)
 	}
 	if sum := change + gain; sum-sum != 0 {
@@ -119,9 +119,9 @@ func (p *updatePacer) recordProbe(l *tidemill.LabelSpec, o *updateProbe, labels 
 	p.probes, p.rows, p.divergence, p.gain, p.squares = 0, 0, 0, 0, 0
 }
 
-// divergence returns the expected extra loss of the prediction stale, assuming that the prediction fresh is the true
+// expectedStalenessLoss returns the expected extra loss of the prediction stale, assuming that the prediction fresh is the true
 // distribution.
-func divergence(l *tidemill.LabelSpec, fresh, stale []float32) (sum float64) {
+func expectedStalenessLoss(l *tidemill.LabelSpec, fresh, stale []float32) (sum float64) {
 	term := func(p, q float32) float64 {
 		a, b := max(float64(p), leastProbability), max(float64(q), leastProbability)
 		return a * math.Log(a/b)

@@ -315,7 +315,7 @@ func TestRestoreIntoServer(t *testing.T) {
 	if _, err := backup.Restore(ctx, to, cut, target); !errors.Is(err, tidemill.ErrCorrupt) || !strings.Contains(err.Error(), "job j") {
 		t.Fatalf("a job without its rows: %v", err)
 	}
-	if e, err := server.kept.Get(ctx, backup.ClusterKey); err != nil || !backup.IsMarker(e.Value) {
+	if e, err := server.kept.Get(ctx, backup.ClusterKey); err != nil || !backup.IsRestoreMarker(e.Value) {
 		t.Errorf("the server is not marked: %v", err)
 	}
 	delete(cut.Records, "jobs.j")

@@ -23,7 +23,7 @@ func (k *backupWriter) copyPartition(ctx context.Context, info *jetstream.Stream
 	if info.State.Msgs == 0 {
 		return s, first, nil
 	}
-	if s.Segments, err = k.sharedSegments(ctx, &s); err != nil {
+	if s.Segments, err = k.reusableSegments(ctx, &s); err != nil {
 		return s, first, err
 	}
 	from := s.First
@@ -42,11 +42,11 @@ func (k *backupWriter) copyPartition(ctx context.Context, info *jetstream.Stream
 	}
 	cons, err := k.js.OrderedConsumer(ctx, name, jetstream.OrderedConsumerConfig{DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: from})
 	if err != nil {
-		return s, first, readError(name, err)
+		return s, first, partitionReadError(name, err)
 	}
 	messages, err := cons.Messages(jetstream.PullMaxBytes(fetchBytes))
 	if err != nil {
-		return s, first, readError(name, err)
+		return s, first, partitionReadError(name, err)
 	}
 	defer messages.Stop()
 	for from < s.Next {
@@ -63,8 +63,8 @@ func (k *backupWriter) copyPartition(ctx context.Context, info *jetstream.Stream
 	return s, first, nil
 }
 
-// readError converts the error of a failed request about a partition's stream.
-func readError(stream string, err error) error {
+// partitionReadError converts the error of a failed request about a partition's stream.
+func partitionReadError(stream string, err error) error {
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return errChanged
 	}
@@ -78,15 +78,15 @@ func (k *backupWriter) readMessage(ctx context.Context, name string, seq uint64)
 		m, err = stream.GetMsg(ctx, seq)
 	}
 	if err != nil {
-		return nil, readError(name, err)
+		return nil, partitionReadError(name, err)
 	}
 	return m, nil
 }
 
-// sharedSegments returns the segment files of the previous backup that hold the beginning of stream s. It returns none
+// reusableSegments returns the segment files of the previous backup that hold the beginning of stream s. It returns none
 // unless s still contains the last copied message. This guards against a data directory that was reverted to an older
 // copy, where the same sequence numbers hold different rows.
-func (k *backupWriter) sharedSegments(ctx context.Context, s *Stream) ([]Segment, error) {
+func (k *backupWriter) reusableSegments(ctx context.Context, s *Stream) ([]Segment, error) {
 	for _, old := range k.previous.Streams {
 		if old.Config.Name != s.Config.Name || !old.Created.Equal(s.Created) || len(old.Segments) == 0 || old.First > s.First {
 			continue
@@ -121,7 +121,7 @@ func (k *backupWriter) writeSegment(ctx context.Context, s *Stream, g *Segment, 
 	defer cancel()
 	out, err := k.to.NewWriter(wctx, name, &blob.WriterOptions{ContentType: "application/zstd"})
 	if err != nil {
-		return rows, snapshot.StoreError("write", name, err)
+		return rows, snapshot.WrapStoreError("write", name, err)
 	}
 	defer func() {
 		if err != nil {
@@ -150,22 +150,22 @@ func (k *backupWriter) writeSegment(ctx context.Context, s *Stream, g *Segment, 
 			write: m.Headers().Get(source.WriteHeader),
 		}
 		if copied.seq != g.Next {
-			if err := k.checkLost(ctx, s, g.Next, copied.seq); err != nil {
+			if err := k.checkSequenceGap(ctx, s, g.Next, copied.seq); err != nil {
 				return rows, err
 			}
 			g.Lost += copied.seq - g.Next
 		}
 		if err := w.write(copied); err != nil {
-			return rows, snapshot.StoreError("write", name, err)
+			return rows, snapshot.WrapStoreError("write", name, err)
 		}
 		g.Next, g.Stored, rows = copied.seq+1, meta.Timestamp.UnixNano(), rows.concat(offsetRangeOf(copied.data))
 		count, size = count+1, size+int64(len(copied.write)+len(copied.data))
 	}
 	if err := w.close(); err != nil {
-		return rows, snapshot.StoreError("write", name, err)
+		return rows, snapshot.WrapStoreError("write", name, err)
 	}
 	if err := out.Close(); err != nil {
-		return rows, snapshot.StoreError("write", name, err)
+		return rows, snapshot.WrapStoreError("write", name, err)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -173,20 +173,20 @@ func (k *backupWriter) writeSegment(ctx context.Context, s *Stream, g *Segment, 
 	return rows, nil
 }
 
-// checkLost is called when a message arrives with a sequence number other than the expected one. It returns nil only if
+// checkSequenceGap is called when a message arrives with a sequence number other than the expected one. It returns nil only if
 // the stream has a hole there. It returns errChanged if the missing messages were dropped from the stream's beginning
 // or were skipped.
-func (k *backupWriter) checkLost(ctx context.Context, s *Stream, want, got uint64) error {
+func (k *backupWriter) checkSequenceGap(ctx context.Context, s *Stream, want, got uint64) error {
 	stream, err := k.js.Stream(ctx, s.Config.Name)
 	if err != nil {
-		return readError(s.Config.Name, err)
+		return partitionReadError(s.Config.Name, err)
 	}
 	if info := stream.CachedInfo(); got < want || info.State.FirstSeq > want || !info.Created.Equal(s.Created) {
 		return errChanged
 	}
 	next, err := stream.GetMsg(ctx, want, jetstream.WithGetMsgSubject(s.Config.Subjects[0]))
 	if err != nil {
-		return readError(s.Config.Name, err)
+		return partitionReadError(s.Config.Name, err)
 	}
 	if next.Sequence < got {
 		return errChanged

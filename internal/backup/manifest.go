@@ -63,7 +63,7 @@ type Segment struct {
 }
 
 // StoreFile describes a file of the object store that was copied into the backup. The field In is the number of the backup
-// folder that holds the copy (see newFolder).
+// folder that holds the copy (see newFolderNumber).
 type StoreFile struct {
 	Size int64 `json:"size"`
 	Time int64 `json:"time"` // modification time, in Unix nanoseconds
@@ -84,13 +84,13 @@ var dataPrefixes = []string{"store/", "stream/"}
 // number.
 const folderBase = 1_000_000_000
 
-// newFolder returns the number of the folder for the files of one backup run: the backup's number followed by nine
+// newFolderNumber returns the number of the folder for the files of one backup run: the backup's number followed by nine
 // random digits. Two runs for the same backup number thus never overwrite each other's files. Earlier releases used the
 // backup's number alone.
-func newFolder(cut int64) int64 { return cut*folderBase + rand.Int64N(folderBase) }
+func newFolderNumber(cut int64) int64 { return cut*folderBase + rand.Int64N(folderBase) }
 
-// cutOfFile returns the number of the backup that a file was copied for. ok is false if no backup wrote the file.
-func cutOfFile(name string) (cut int64, ok bool) {
+// backupNumberOfFile returns the number of the backup that a file was copied for. ok is false if no backup wrote the file.
+func backupNumberOfFile(name string) (cut int64, ok bool) {
 	parts := strings.Split(name, "/")
 	var folder string
 	switch {
@@ -138,7 +138,7 @@ func fileSizes(ctx context.Context, b *blob.Bucket) (map[string]int64, error) {
 			sizes[o.Key] = o.Size
 		}
 		if err := listErr(); err != nil {
-			return nil, snapshot.StoreError("list", prefix, err)
+			return nil, snapshot.WrapStoreError("list", prefix, err)
 		}
 	}
 	return sizes, nil
@@ -147,9 +147,9 @@ func fileSizes(ctx context.Context, b *blob.Bucket) (map[string]int64, error) {
 // manifestChain returns the numbered sequence of JSON records in a bucket, of which each describes one backup.
 func manifestChain(b *blob.Bucket) *snapshot.Chain { return snapshot.NewChain(b, cutPrefix, ".json") }
 
-// cutNumbers returns the numbers of the backups in b, in ascending order. If there are none, the error wraps
+// listBackupNumbers returns the numbers of the backups in b, in ascending order. If there are none, the error wraps
 // tidemill.ErrNotFound.
-func cutNumbers(ctx context.Context, b *blob.Bucket) ([]int64, error) {
+func listBackupNumbers(ctx context.Context, b *blob.Bucket) ([]int64, error) {
 	numbers, err := manifestChain(b).List(ctx, 0)
 	if err == nil && len(numbers) == 0 {
 		err = fmt.Errorf("there is no backup here: %w", tidemill.ErrNotFound)
@@ -157,13 +157,13 @@ func cutNumbers(ctx context.Context, b *blob.Bucket) ([]int64, error) {
 	return numbers, err
 }
 
-func readCut(ctx context.Context, b *blob.Bucket, n int64) (*Cut, error) {
+func readManifest(ctx context.Context, b *blob.Bucket, n int64) (*Cut, error) {
 	data, err := manifestChain(b).Read(ctx, n)
 	if err != nil {
 		return nil, err
 	}
 	c := new(Cut)
-	if err := snapshot.Unseal(data, c); err != nil {
+	if err := snapshot.DecodeChecksummed(data, c); err != nil {
 		return nil, fmt.Errorf("cut %d of the backup: %w", n, err)
 	}
 	if c.Format > format {
@@ -176,14 +176,14 @@ func readCut(ctx context.Context, b *blob.Bucket, n int64) (*Cut, error) {
 // damaged record may be the requested one, the error wraps tidemill.ErrCorrupt. It then gives the time of the previous
 // intact backup, which the caller can request instead.
 func NewestAsOf(ctx context.Context, b *blob.Bucket, at time.Time) (*Cut, error) {
-	numbers, err := cutNumbers(ctx, b)
+	numbers, err := listBackupNumbers(ctx, b)
 	if err != nil {
 		return nil, err
 	}
 	var first time.Time
 	var damage error // error of a damaged backup that may be the requested one
 	for _, n := range slices.Backward(numbers) {
-		c, err := readCut(ctx, b, n)
+		c, err := readManifest(ctx, b, n)
 		switch {
 		case errors.Is(err, tidemill.ErrNotFound):
 		case errors.Is(err, tidemill.ErrCorrupt):
@@ -214,7 +214,7 @@ func nextNumberAndBase(ctx context.Context, b *blob.Bucket) (next int64, was *Cu
 	}
 	next = numbers[len(numbers)-1] + 1
 	for _, n := range slices.Backward(numbers) {
-		if was, err = readCut(ctx, b, n); err == nil {
+		if was, err = readManifest(ctx, b, n); err == nil {
 			return next, was, was.dropMissing(ctx, b)
 		} else if !errors.Is(err, tidemill.ErrCorrupt) {
 			return 0, nil, err

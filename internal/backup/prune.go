@@ -36,7 +36,7 @@ type PruneResult struct {
 // own files carry a number above those of all existing backups, so Prune ignores them. If another backup commits that
 // number first, the running backup fails.
 func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p PruneResult, err error) {
-	numbers, err := cutNumbers(ctx, b)
+	numbers, err := listBackupNumbers(ctx, b)
 	if err != nil {
 		return p, err
 	}
@@ -46,7 +46,7 @@ func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p PruneResult, err e
 	}
 	used, complete := map[string]bool{}, 0
 	for _, n := range slices.Backward(numbers) {
-		c, err := readCut(ctx, b, n)
+		c, err := readManifest(ctx, b, n)
 		if err != nil && !isDamage(err) {
 			return p, err
 		}
@@ -81,7 +81,7 @@ func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p PruneResult, err e
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(filesAtOnce)
 	for name, size := range sizes {
-		if n, ok := cutOfFile(name); ok && n <= numbers[len(numbers)-1] && !used[name] {
+		if n, ok := backupNumberOfFile(name); ok && n <= numbers[len(numbers)-1] && !used[name] {
 			g.Go(func() error { return remove(gctx, b, name) })
 			p.Files, p.Bytes = p.Files+1, p.Bytes+size
 		}
@@ -94,5 +94,5 @@ func remove(ctx context.Context, b *blob.Bucket, name string) error {
 	if gcerrors.Code(err) == gcerrors.NotFound || errors.Is(err, tidemill.ErrNotFound) {
 		return nil
 	}
-	return snapshot.StoreError("delete", name, err)
+	return snapshot.WrapStoreError("delete", name, err)
 }

@@ -59,7 +59,7 @@ const (
 // Restore restores the backup c from the given bucket, which it does not modify. If it fails or is killed, nodes
 // refuse to start on the target, and Restore can be run again.
 func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to Target) (r RestoreResult, err error) {
-	if err := checkStore(ctx, to.Store); err != nil {
+	if err := checkStoreRestorable(ctx, to.Store); err != nil {
 		return r, err
 	}
 	w := &restorer{from: from, c: c, to: to, r: &r}
@@ -94,7 +94,7 @@ func (w *restorer) restore(ctx context.Context, nc *nats.Conn) (err error) {
 	if w.js, err = jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(inFlight), jetstream.WithPublishAsyncTimeout(ackWithin), jetstream.WithDefaultTimeout(requestWithin)); err != nil {
 		return err
 	}
-	if err := checkServer(ctx, w.js, w.to.Records); err != nil {
+	if err := checkServerRestorable(ctx, w.js, w.to.Records); err != nil {
 		return err
 	}
 	if w.records, err = natskv.Open(ctx, nc, w.to.Records, natskv.Options{After: max(w.c.Epoch, w.to.Epoch), Replicas: w.to.Replicas}); err != nil {
@@ -117,7 +117,7 @@ func (w *restorer) restore(ctx context.Context, nc *nats.Conn) (err error) {
 			return fmt.Errorf("restore %s: %w", s.Config.Name, err)
 		}
 	}
-	if w.r.MissingRows, err = missingRows(ctx, w.from, w.c, spans); err != nil {
+	if w.r.MissingRows, err = describeMissingResumeRows(ctx, w.from, w.c, spans); err != nil {
 		return err
 	}
 	if len(w.r.MissingRows) > 0 && !w.to.AllowMissingRows {
@@ -140,13 +140,13 @@ func (w *restorer) begin(ctx context.Context) error {
 		return err
 	}
 	for key := range old {
-		if key != ClusterKey && !isBucketKey(key) {
+		if key != ClusterKey && !isBucketMetadataKey(key) {
 			if err := w.setRecord(ctx, key, nil); err != nil {
 				return err
 			}
 		}
 	}
-	if err := clearServer(ctx, w.js); err != nil {
+	if err := deleteServerTopics(ctx, w.js); err != nil {
 		return err
 	}
 	return clearStore(ctx, w.to.Store, mark)
@@ -202,24 +202,24 @@ func (w *restorer) restoreStoreFile(ctx context.Context, name string, f StoreFil
 	defer cancel()
 	out, err := w.to.Store.NewWriter(wctx, name, &blob.WriterOptions{ContentType: kind})
 	if err != nil {
-		return snapshot.StoreError("write", name, err)
+		return snapshot.WrapStoreError("write", name, err)
 	}
-	err = readBlob(ctx, w.from, name, f, func(in io.Reader) error {
+	err = readAndVerifyStoreFile(ctx, w.from, name, f, func(in io.Reader) error {
 		_, err := io.Copy(out, in)
-		return snapshot.StoreError("copy", name, err)
+		return snapshot.WrapStoreError("copy", name, err)
 	})
 	if err != nil {
 		cancel()
 		_ = out.Close()
 		return err
 	}
-	return snapshot.StoreError("write", name, out.Close())
+	return snapshot.WrapStoreError("write", name, out.Close())
 }
 
 // restoreKVBuckets restores the key-value buckets: the topics' entries, and all records except the cluster's name.
 func (w *restorer) restoreKVBuckets(ctx context.Context, nc *nats.Conn) error {
 	for _, key := range slices.Sorted(maps.Keys(w.c.Records)) {
-		if key == ClusterKey || isBucketKey(key) {
+		if key == ClusterKey || isBucketMetadataKey(key) {
 			continue
 		}
 		if _, err := w.records.Create(ctx, key, w.c.Records[key]); err != nil {
@@ -231,7 +231,7 @@ func (w *restorer) restoreKVBuckets(ctx context.Context, nc *nats.Conn) error {
 		return err
 	}
 	defer topics.Close()
-	if w.replicas, err = topics.Replicas(ctx); err != nil { // as a side effect, this creates the topics bucket
+	if w.replicas, err = topics.ReplicationFactor(ctx); err != nil { // as a side effect, this creates the topics bucket
 		return err
 	}
 	kv, err := w.js.KeyValue(ctx, natsource.TopicsBucket)
@@ -248,7 +248,7 @@ func (w *restorer) restoreKVBuckets(ctx context.Context, nc *nats.Conn) error {
 
 // restorePartition recreates a partition's stream with the original sequence numbers, and returns the span of rows in it.
 func (w *restorer) restorePartition(ctx context.Context, s *Stream) (rows offsetRange, err error) {
-	if err := s.checkEnd(); err != nil {
+	if err := s.checkSegmentsReachEnd(); err != nil {
 		return rows, err
 	}
 	cfg := s.Config
@@ -262,7 +262,7 @@ func (w *restorer) restorePartition(ctx context.Context, s *Stream) (rows offset
 	if err != nil {
 		return rows, err
 	}
-	out := &publisher{js: w.js, stream: stream, next: cfg.FirstSeq}
+	out := &messageRepublisher{js: w.js, stream: stream, next: cfg.FirstSeq}
 	for p := range s.segmentRanges() {
 		more, err := p.read(ctx, w.from, func(m message) error {
 			w.r.Messages, w.r.Bytes = w.r.Messages+1, w.r.Bytes+int64(len(m.write)+len(m.data))
@@ -279,15 +279,15 @@ func (w *restorer) restorePartition(ctx context.Context, s *Stream) (rows offset
 	return rows, out.awaitAcks(ctx)
 }
 
-// publisher appends messages to a new stream, and checks that each gets its original sequence number.
-type publisher struct {
+// messageRepublisher appends messages to a new stream, and checks that each gets its original sequence number.
+type messageRepublisher struct {
 	js     jetstream.JetStream
 	stream jetstream.Stream
 	next   uint64                   // sequence number of the next message
 	acks   []jetstream.PubAckFuture // pending acknowledgements of the most recently sent messages
 }
 
-func (p *publisher) publish(ctx context.Context, m message) error {
+func (p *messageRepublisher) publish(ctx context.Context, m message) error {
 	if err := p.skipTo(ctx, m.seq); err != nil {
 		return err
 	}
@@ -298,7 +298,7 @@ func (p *publisher) publish(ctx context.Context, m message) error {
 	return p.send(ctx, &nats.Msg{Subject: m.subject, Data: m.data, Header: h})
 }
 
-func (p *publisher) send(ctx context.Context, m *nats.Msg) error {
+func (p *messageRepublisher) send(ctx context.Context, m *nats.Msg) error {
 	a, err := p.js.PublishMsgAsync(m)
 	if err != nil {
 		return err
@@ -311,7 +311,7 @@ func (p *publisher) send(ctx context.Context, m *nats.Msg) error {
 
 // skipTo advances the stream to sequence number seq, past missing messages. JetStream cannot skip a number, so an empty
 // message is stored and deleted for each.
-func (p *publisher) skipTo(ctx context.Context, seq uint64) error {
+func (p *messageRepublisher) skipTo(ctx context.Context, seq uint64) error {
 	for p.next < seq {
 		subject := strings.Replace(p.stream.CachedInfo().Config.Subjects[0], "*", "-", 1)
 		if err := p.send(ctx, &nats.Msg{Subject: subject}); err != nil {
@@ -328,7 +328,7 @@ func (p *publisher) skipTo(ctx context.Context, seq uint64) error {
 }
 
 // awaitAcks waits for the outstanding acknowledgements and checks their sequence numbers.
-func (p *publisher) awaitAcks(ctx context.Context) error {
+func (p *messageRepublisher) awaitAcks(ctx context.Context) error {
 	for i, a := range p.acks {
 		select {
 		case ack := <-a.Ok():

@@ -31,31 +31,31 @@ type restoreMarker struct {
 
 // RestoreMarker returns the record that replaces the cluster's name until a restore is complete. It contains no name, so
 // earlier releases reject it too.
-func RestoreMarker() ([]byte, error) { return snapshot.Seal(restoreMarker{true}) }
+func RestoreMarker() ([]byte, error) { return snapshot.EncodeChecksummed(restoreMarker{true}) }
 
-// IsMarker reports whether a record is a RestoreMarker.
-func IsMarker(record []byte) bool {
+// IsRestoreMarker reports whether a record is a RestoreMarker.
+func IsRestoreMarker(record []byte) bool {
 	var m restoreMarker
-	return snapshot.Unseal(record, &m) == nil && m.Restoring
+	return snapshot.DecodeChecksummed(record, &m) == nil && m.Restoring
 }
 
-// checkStore returns an error unless the store is empty or was left by an incomplete restore.
-func checkStore(ctx context.Context, b *blob.Bucket) error {
+// checkStoreRestorable returns an error unless the store is empty or was left by an incomplete restore.
+func checkStoreRestorable(ctx context.Context, b *blob.Bucket) error {
 	if _, err := b.List(nil).Next(ctx); err == io.EOF { // errors.Is is not used, because a wrapped EOF means a broken connection
 		return nil
 	} else if err != nil {
-		return snapshot.StoreError("list", "", err)
+		return snapshot.WrapStoreError("list", "", err)
 	}
-	if record, err := b.ReadAll(ctx, ClusterFile); err == nil && IsMarker(record) {
+	if record, err := b.ReadAll(ctx, ClusterFile); err == nil && IsRestoreMarker(record) {
 		return nil
 	}
 	return tidemill.Invalid("the store is not empty", "restore into an empty store, such as another prefix of the bucket")
 }
 
-// clearStore writes the marker to a store that checkStore has accepted, and deletes everything else in it.
+// clearStore writes the marker to a store that checkStoreRestorable has accepted, and deletes everything else in it.
 func clearStore(ctx context.Context, b *blob.Bucket, mark []byte) error {
 	if err := b.WriteAll(ctx, ClusterFile, mark, &blob.WriterOptions{ContentType: "application/json"}); err != nil {
-		return snapshot.StoreError("write", ClusterFile, err)
+		return snapshot.WrapStoreError("write", ClusterFile, err)
 	}
 	return snapshot.List(ctx, b, "", func(name string) error {
 		if name == ClusterFile {
@@ -65,11 +65,11 @@ func clearStore(ctx context.Context, b *blob.Bucket, mark []byte) error {
 	})
 }
 
-// checkServer returns an error if a NATS server holds a cluster's data, unless an incomplete restore left it. Empty buckets are
+// checkServerRestorable returns an error if a NATS server holds a cluster's data, unless an incomplete restore left it. Empty buckets are
 // accepted: a node creates them before it refuses an empty server.
-func checkServer(ctx context.Context, js jetstream.JetStream, recordsBucket string) error {
+func checkServerRestorable(ctx context.Context, js jetstream.JetStream, recordsBucket string) error {
 	records, _, err := readKVBucket(ctx, js, recordsBucket)
-	if err != nil || IsMarker(records[ClusterKey]) {
+	if err != nil || IsRestoreMarker(records[ClusterKey]) {
 		return err
 	}
 	topics, _, err := readKVBucket(ctx, js, natsource.TopicsBucket)
@@ -82,7 +82,7 @@ func checkServer(ctx context.Context, js jetstream.JetStream, recordsBucket stri
 	}
 	used := len(topics)+len(partitions) > 0
 	for key := range records {
-		used = used || !isBucketKey(key)
+		used = used || !isBucketMetadataKey(key)
 	}
 	if used {
 		return tidemill.Invalid("the NATS server already holds a Tidemill cluster", "restore into an empty server or account")
@@ -90,12 +90,12 @@ func checkServer(ctx context.Context, js jetstream.JetStream, recordsBucket stri
 	return nil
 }
 
-// isBucketKey reports whether a key in the records bucket is the bucket's own metadata rather than a record of the
+// isBucketMetadataKey reports whether a key in the records bucket is the bucket's own metadata rather than a record of the
 // cluster.
-func isBucketKey(key string) bool { return strings.HasPrefix(key, "_") }
+func isBucketMetadataKey(key string) bool { return strings.HasPrefix(key, "_") }
 
-// clearServer deletes the topics from a server that checkServer has accepted.
-func clearServer(ctx context.Context, js jetstream.JetStream) error {
+// deleteServerTopics deletes the topics from a server that checkServerRestorable has accepted.
+func deleteServerTopics(ctx context.Context, js jetstream.JetStream) error {
 	partitions, err := partitionStreams(ctx, js)
 	if err != nil {
 		return err

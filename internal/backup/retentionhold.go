@@ -29,9 +29,9 @@ type retentionHold struct {
 	copied  []string // streams that are already copied; guarded by mu
 }
 
-// newHold returns the hold for backups to the given destination. All such backups share one key, so that keys do not
+// newRetentionHold returns the hold for backups to the given destination. All such backups share one key, so that keys do not
 // accumulate in the bucket.
-func newHold(topics *natsource.Stream, place string) *retentionHold {
+func newRetentionHold(topics *natsource.Stream, place string) *retentionHold {
 	return &retentionHold{topics: topics, id: fmt.Sprintf("%016x", xxh3.HashString(place)), changed: make(chan struct{}, 1)}
 }
 
@@ -60,7 +60,7 @@ func (h *retentionHold) write(ctx context.Context) error {
 	h.mu.Lock()
 	copied := h.copied // safe to read without the lock, because existing elements never change
 	h.mu.Unlock()
-	return h.topics.HoldAll(ctx, h.id, holdLasts, copied)
+	return h.topics.SuspendRetention(ctx, h.id, holdLasts, copied)
 }
 
 // renew keeps the hold alive until release is called.
@@ -85,6 +85,6 @@ func (h *retentionHold) renew(ctx context.Context) (release func()) {
 		wg.Wait()
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 		defer cancel()
-		_ = h.topics.ReleaseAll(ctx, h.id) // if the release fails, the hold expires by itself
+		_ = h.topics.ResumeRetention(ctx, h.id) // if the release fails, the hold expires by itself
 	}
 }

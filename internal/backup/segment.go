@@ -42,14 +42,14 @@ func newSegmentWriter(w io.Writer) (*segmentWriter, error) {
 
 func (s *segmentWriter) write(m message) error {
 	if m.write != "" {
-		if err := s.entry(message{seq: headerSeq, at: m.at, subject: source.WriteHeader, data: []byte(m.write)}); err != nil {
+		if err := s.writeEntry(message{seq: headerSeq, at: m.at, subject: source.WriteHeader, data: []byte(m.write)}); err != nil {
 			return err
 		}
 	}
-	return s.entry(m)
+	return s.writeEntry(m)
 }
 
-func (s *segmentWriter) entry(m message) error {
+func (s *segmentWriter) writeEntry(m message) error {
 	var head [headSize]byte
 	binary.LittleEndian.PutUint64(head[0:], m.seq)
 	binary.LittleEndian.PutUint64(head[8:], uint64(m.at.UnixNano()))

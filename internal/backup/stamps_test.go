@@ -30,7 +30,7 @@ func TestStampsSurvive(t *testing.T) {
 	rec := b.NewRecordBatch()
 	defer rec.Release()
 	w := source.Write{Time: 7, Of: 9, Index: []int32{0, 3, 8}}
-	_, err = source.AppendWrite(ctx, top, 0, rec, "", w)
+	_, err = source.AppendWithWriteHeader(ctx, top, 0, rec, "", w)
 	must(t, err)
 	c.add("", 6, 7, 8)
 	want := sourcetest.ReadStamps(ctx, t, top, 0, 0, 10)

@@ -89,7 +89,7 @@ func Take(ctx context.Context, from Source, to *blob.Bucket) (t TakeResult, err 
 	}
 	defer topics.Close()
 	c := &Cut{Format: format, Number: number, Cluster: from.Cluster}
-	k := &backupWriter{js: js, from: from, to: to, c: c, previous: was, t: &t, folder: newFolder(number), hold: newHold(topics, from.Place)}
+	k := &backupWriter{js: js, from: from, to: to, c: c, previous: was, t: &t, folder: newFolderNumber(number), hold: newRetentionHold(topics, from.Place)}
 	if err := k.hold.holdAll(ctx); err != nil { // the credentials may be read-only, or the disk full
 		t.NotHeld = err.Error()
 	} else {
@@ -109,11 +109,11 @@ func Take(ctx context.Context, from Source, to *blob.Bucket) (t TakeResult, err 
 			_ = k.hold.holdAll(ctx) // errors are ignored, because the hold is renewed periodically
 		}
 	}
-	missing, err := missingRows(ctx, to, c, k.spans)
+	missing, err := describeMissingResumeRows(ctx, to, c, k.spans)
 	if err != nil {
 		return t, err
 	}
-	record, err := snapshot.Seal(c)
+	record, err := snapshot.EncodeChecksummed(c)
 	if err != nil {
 		return t, err
 	}
@@ -138,7 +138,7 @@ type backupWriter struct {
 	c        *Cut
 	previous *Cut
 	t        *TakeResult
-	folder   int64 // number of the folder for this run's files; see newFolder
+	folder   int64 // number of the folder for this run's files; see newFolderNumber
 	hold     *retentionHold
 	spans    map[string]offsetRange // range of row offsets in the new backup, by stream name
 
@@ -166,7 +166,7 @@ func (k *backupWriter) copyCluster(ctx context.Context) error {
 	if k.c.Topics, _, err = readKVBucket(ctx, k.js, natsource.TopicsBucket); err != nil {
 		return err
 	}
-	k.c.Topics = k.c.Topics.WithHoldsOf(holds, func(holder string) bool {
+	k.c.Topics = k.c.Topics.WithRetentionHoldsOf(holds, func(holder string) bool {
 		return k.c.Records[wire.JobPrefix+holder] != nil || k.c.Records[wire.PipePrefix+holder] != nil
 	})
 	now, err := partitionStreams(ctx, k.js)
@@ -236,7 +236,7 @@ func partitionStreams(ctx context.Context, js jetstream.JetStream) (map[string]*
 	out := map[string]*jetstream.StreamInfo{}
 	all := js.ListStreams(ctx, jetstream.WithStreamListSubject(natsource.Subjects))
 	for info := range all.Info() {
-		if natsource.IsPartition(&info.Config) {
+		if natsource.IsPartitionStream(&info.Config) {
 			out[info.Config.Name] = info
 		}
 	}
@@ -285,7 +285,7 @@ func (k *backupWriter) listStoreFiles(ctx context.Context, prefix string, into m
 			into[o.Key] = StoreFile{Size: o.Size, Time: o.ModTime.UnixNano(), In: k.folder}
 		}
 	}
-	return snapshot.StoreError("list", prefix, listErr())
+	return snapshot.WrapStoreError("list", prefix, listErr())
 }
 
 // copyStoreFiles copies each of the given files that the previous backup lacks. The result gone is true if any file was deleted
@@ -329,12 +329,12 @@ func (k *backupWriter) copyStoreFile(ctx context.Context, name string, b *StoreF
 		return false, nil
 	}
 	if err != nil {
-		return false, snapshot.StoreError("read", name, err)
+		return false, snapshot.WrapStoreError("read", name, err)
 	}
 	defer in.Close()
 	h := xxh3.New()
 	if err := k.to.Upload(ctx, b.backupPath(name), io.TeeReader(in, h), &blob.WriterOptions{ContentType: "application/octet-stream"}); err != nil {
-		return false, snapshot.StoreError("copy", name, err)
+		return false, snapshot.WrapStoreError("copy", name, err)
 	}
 	b.Sum, b.Size = checksum(h), in.Size() // the file may have been replaced since it was listed
 	return true, nil

@@ -25,7 +25,7 @@ type Broker struct {
 	cfg         Config
 	srv         *server.Server
 	lock        *os.File
-	quarantined []Quarantine
+	quarantined []QuarantinedPart
 	broken      chan string // receives the first log line that reports an unrecoverable write failure
 
 	mu     sync.Mutex
@@ -58,7 +58,7 @@ func Start(cfg Config) (*Broker, error) {
 		free, _, ok := diskspace.Disk(cfg.Dir)
 		return ok && free < fullBytes
 	})
-	if err := b.reserveForRecords(); err != nil { // this fails if the disk is full
+	if err := b.reserveSpaceForRecords(); err != nil { // this fails if the disk is full
 		cfg.Logger.Warn("cannot reserve stream space for job records", "err", err)
 	}
 	if err := b.SetStorageLimit(cfg.MaxStore); err != nil {
@@ -76,12 +76,12 @@ func (b *Broker) start(host string, port int) error {
 	}
 	const attempts = 3
 	for attempt := 1; ; attempt++ {
-		before, err := storedStreams(b.cfg.Dir)
+		before, err := listStreamDirs(b.cfg.Dir)
 		if err != nil {
 			return err
 		}
 		srv, err := b.launchServer(host, port)
-		var store *storeError
+		var store *storeStartupError
 		switch {
 		case errors.As(err, &store) && attempt < attempts:
 			moved, qerr := quarantineStore(b.cfg.Dir, store.Error())
@@ -118,7 +118,7 @@ func (b *Broker) start(host string, port int) error {
 	}
 }
 
-func (b *Broker) reportQuarantined(moved []Quarantine) {
+func (b *Broker) reportQuarantined(moved []QuarantinedPart) {
 	for _, q := range moved {
 		b.cfg.Logger.Error("damaged part of the broker's store moved aside; nothing was deleted",
 			"what", q.What, "to", q.Where, "why", q.Why)
@@ -126,11 +126,11 @@ func (b *Broker) reportQuarantined(moved []Quarantine) {
 	b.quarantined = append(b.quarantined, moved...)
 }
 
-// storeError reports that the server failed to start because of its store, not its listen address.
-type storeError struct{ reason string }
+// storeStartupError reports that the server failed to start because of its store, not its listen address.
+type storeStartupError struct{ reason string }
 
-func (e *storeError) Error() string { return "the store cannot be opened: " + e.reason }
-func (e *storeError) Unwrap() error { return tidemill.ErrCorrupt }
+func (e *storeStartupError) Error() string { return "the store cannot be opened: " + e.reason }
+func (e *storeStartupError) Unwrap() error { return tidemill.ErrCorrupt }
 
 func (b *Broker) launchServer(host string, port int) (*server.Server, error) {
 	opts := &server.Options{
@@ -224,7 +224,9 @@ func drainClients(srv *server.Server) {
 }
 
 // Quarantined returns the parts of the store that Start moved aside.
-func (b *Broker) Quarantined() []Quarantine { return append([]Quarantine(nil), b.quarantined...) }
+func (b *Broker) Quarantined() []QuarantinedPart {
+	return append([]QuarantinedPart(nil), b.quarantined...)
+}
 
 // URL returns the address at which other processes connect, or "" if the broker does not listen.
 func (b *Broker) URL() string {

@@ -102,10 +102,10 @@ func formatLogLine(format string, v []any) string {
 }
 
 // fatalLineError converts a fatal log line into an error: tidemill.ErrInvalid if the listen address is unusable, and a
-// storeError otherwise.
+// storeStartupError otherwise.
 func fatalLineError(reason, listen string) error {
 	if strings.Contains(reason, "listening on port") || strings.Contains(reason, "address already in use") {
 		return tidemill.Invalid("the broker cannot listen on %s", "free the port, or use port 0", listen)
 	}
-	return &storeError{reason: reason}
+	return &storeStartupError{reason: reason}
 }

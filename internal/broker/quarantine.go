@@ -15,8 +15,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// Quarantine describes a part of the store that Start moved aside because it could not be opened.
-type Quarantine struct {
+// QuarantinedPart describes a part of the store that Start moved aside because it could not be opened.
+type QuarantinedPart struct {
 	What  string // original path, relative to the store's directory
 	Where string // new path, relative to the parent of the store's directory
 	Why   string
@@ -30,12 +30,12 @@ const (
 	metaSum    = "meta.sum"
 )
 
-// moveAside moves the path rel, relative to dir, into the sibling directory DIR-quarantine.
-func moveAside(dir, rel, why string) (Quarantine, error) {
+// moveToQuarantine moves the path rel, relative to dir, into the sibling directory DIR-quarantine.
+func moveToQuarantine(dir, rel, why string) (QuarantinedPart, error) {
 	base := filepath.Base(filepath.Clean(dir)) + "-quarantine"
 	side := filepath.Join(filepath.Dir(filepath.Clean(dir)), base)
 	if err := os.MkdirAll(side, 0o700); err != nil {
-		return Quarantine{}, fmt.Errorf("make the quarantine folder: %w", pathless(err))
+		return QuarantinedPart{}, fmt.Errorf("make the quarantine folder: %w", pathless(err))
 	}
 	flat := strings.ReplaceAll(rel, string(filepath.Separator), "~")
 	for n := 1; ; n++ {
@@ -45,14 +45,14 @@ func moveAside(dir, rel, why string) (Quarantine, error) {
 			continue
 		}
 		if err := os.Rename(filepath.Join(dir, rel), to); err != nil {
-			return Quarantine{}, fmt.Errorf("move %s aside: %w", rel, pathless(err))
+			return QuarantinedPart{}, fmt.Errorf("move %s aside: %w", rel, pathless(err))
 		}
-		return Quarantine{What: rel, Where: filepath.Join(base, name), Why: why}, nil
+		return QuarantinedPart{What: rel, Where: filepath.Join(base, name), Why: why}, nil
 	}
 }
 
-// eachStream calls f for each stream in order, with the stream's directory relative to dir.
-func eachStream(dir string, f func(rel, account, name string) error) error {
+// forEachStreamDir calls f for each stream in order, with the stream's directory relative to dir.
+func forEachStreamDir(dir string, f func(rel, account, name string) error) error {
 	accounts, err := os.ReadDir(filepath.Join(dir, storeDir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -80,17 +80,17 @@ func eachStream(dir string, f func(rel, account, name string) error) error {
 }
 
 // quarantineBadMeta moves aside streams with damaged metadata, which the server would skip with only a warning.
-func quarantineBadMeta(dir string) (moved []Quarantine, err error) {
+func quarantineBadMeta(dir string) (moved []QuarantinedPart, err error) {
 	if fi, err := os.Lstat(filepath.Join(dir, storeDir)); err == nil && !fi.IsDir() {
-		q, err := moveAside(dir, storeDir, "it is not a folder")
+		q, err := moveToQuarantine(dir, storeDir, "it is not a folder")
 		return append(moved, q), err
 	}
-	err = eachStream(dir, func(rel, _, name string) error {
-		why := badMeta(filepath.Join(dir, rel), name)
+	err = forEachStreamDir(dir, func(rel, _, name string) error {
+		why := describeBadMetadata(filepath.Join(dir, rel), name)
 		if why == "" {
 			return nil
 		}
-		q, err := moveAside(dir, rel, why)
+		q, err := moveToQuarantine(dir, rel, why)
 		if err == nil {
 			moved = append(moved, q)
 		}
@@ -99,8 +99,8 @@ func quarantineBadMeta(dir string) (moved []Quarantine, err error) {
 	return moved, err
 }
 
-// badMeta describes the problem with a stream's metadata file, or returns "" if it is valid.
-func badMeta(folder, name string) string {
+// describeBadMetadata describes the problem with a stream's metadata file, or returns "" if it is valid.
+func describeBadMetadata(folder, name string) string {
 	meta, err := os.ReadFile(filepath.Join(folder, metaFile))
 	if err != nil {
 		return "its metadata file cannot be read"
@@ -124,17 +124,17 @@ func badMeta(folder, name string) string {
 	return ""
 }
 
-func quarantineStore(dir, why string) ([]Quarantine, error) {
-	q, err := moveAside(dir, storeDir, why)
+func quarantineStore(dir, why string) ([]QuarantinedPart, error) {
+	q, err := moveToQuarantine(dir, storeDir, why)
 	if err != nil {
 		return nil, err
 	}
-	return []Quarantine{q}, nil
+	return []QuarantinedPart{q}, nil
 }
 
-func quarantineStreams(dir string, rels []string, why string) (moved []Quarantine, err error) {
+func quarantineStreams(dir string, rels []string, why string) (moved []QuarantinedPart, err error) {
 	for _, rel := range rels {
-		q, err := moveAside(dir, rel, why)
+		q, err := moveToQuarantine(dir, rel, why)
 		if err != nil {
 			return moved, err
 		}
@@ -164,7 +164,7 @@ func unopenedStreams(srv *server.Server, dir string, before map[string]bool) (mi
 			}
 		}
 	}
-	err = eachStream(dir, func(rel, account, name string) error {
+	err = forEachStreamDir(dir, func(rel, account, name string) error {
 		if before[rel] && !served[account+"/"+name] {
 			missing = append(missing, rel)
 		}
@@ -173,11 +173,11 @@ func unopenedStreams(srv *server.Server, dir string, before map[string]bool) (mi
 	return missing, lost, err
 }
 
-// storedStreams returns the folders of the streams in a store. Only streams that existed before the server started can have failed to
+// listStreamDirs returns the folders of the streams in a store. Only streams that existed before the server started can have failed to
 // open: clients connect at once, and a stream that one of them is just creating has a folder before the server lists it.
-func storedStreams(dir string) (map[string]bool, error) {
+func listStreamDirs(dir string) (map[string]bool, error) {
 	stored := map[string]bool{}
-	err := eachStream(dir, func(rel, _, _ string) error {
+	err := forEachStreamDir(dir, func(rel, _, _ string) error {
 		stored[rel] = true
 		return nil
 	})

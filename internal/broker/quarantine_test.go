@@ -14,7 +14,7 @@ func TestStreamInTheMakingIsNotDamaged(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	before, err := storedStreams(dir)
+	before, err := listStreamDirs(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +24,7 @@ func TestStreamInTheMakingIsNotDamaged(t *testing.T) {
 	if missing, _, err := unopenedStreams(b.srv, dir, before); err != nil || len(missing) > 0 {
 		t.Errorf("streams %v count as damaged: %v", missing, err)
 	}
-	if before, err = storedStreams(dir); err != nil {
+	if before, err = listStreamDirs(dir); err != nil {
 		t.Fatal(err)
 	}
 	if missing, _, err := unopenedStreams(b.srv, dir, before); err != nil || len(missing) != 1 {

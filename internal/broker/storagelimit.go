@@ -41,8 +41,8 @@ func (b *Broker) Use() (Use, error) {
 	return Use{Stored: int64(info.Store), Reserved: max(0, int64(info.ReservedStore)-recordReserve)}, nil
 }
 
-// MaxStore is the limit that the broker was started with.
-func (b *Broker) MaxStore() int64 { return b.cfg.MaxStore }
+// StorageLimit is the limit that the broker was started with.
+func (b *Broker) StorageLimit() int64 { return b.cfg.MaxStore }
 
 // SetStorageLimit sets the number of bytes that topics may reserve. However low it is, stored data is kept and records can be
 // written. The limit never drops below the bytes already stored or reserved, because the server would then also reject
@@ -65,8 +65,8 @@ func setStorageLimit(srv *server.Server, bytes int64) error {
 	return nil
 }
 
-// reserveForRecords creates the empty stream that reserves recordReserve bytes for records.
-func (b *Broker) reserveForRecords() error {
+// reserveSpaceForRecords creates the empty stream that reserves recordReserve bytes for records.
+func (b *Broker) reserveSpaceForRecords() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	nc, err := b.Conn(ctx)

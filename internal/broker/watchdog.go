@@ -55,7 +55,7 @@ func startWatchdog(stop <-chan struct{}, ask func(), full func() bool) *Watchdog
 				waited++
 			}
 			w.stalled.Store(waited >= stalledTicks)
-			if w.err = hungError(waited, sinceFull < hungTicks); w.err != nil {
+			if w.err = checkNotHung(waited, sinceFull < hungTicks); w.err != nil {
 				close(w.hung)
 				return
 			}
@@ -64,8 +64,8 @@ func startWatchdog(stop <-chan struct{}, ask func(), full func() bool) *Watchdog
 	return w
 }
 
-// hungError returns an error if a server that has not answered for a number of ticks counts as hung.
-func hungError(waited int, wasFull bool) error {
+// checkNotHung returns an error if a server that has not answered for a number of ticks counts as hung.
+func checkNotHung(waited int, wasFull bool) error {
 	switch {
 	case wasFull && waited >= stalledTicks:
 		return errDiskFull

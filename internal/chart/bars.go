@@ -29,7 +29,7 @@ func (p *Bars) svg(width float64, title string) string {
 	}
 	available := width - widest - 4
 	var b strings.Builder
-	openSVG(&b, width, barHeight*float64(len(p.Names)), title, nil, 0)
+	writeSVGOpenTag(&b, width, barHeight*float64(len(p.Names)), title, nil, 0)
 	for i, name := range p.Names {
 		top := barHeight * float64(i)
 		name = truncate(name, int(width/charWidth))

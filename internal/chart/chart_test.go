@@ -55,7 +55,7 @@ func TestFigures(t *testing.T) {
 		t.Errorf("got\n%s\nwant\n%s", got, strings.Join(want, "\n"))
 	}
 	for _, width := range []float64{300, 700, 1100} {
-		page := HTML(figures, width)
+		page := FigureGridHTML(figures, width)
 		if len(page) > 90_000 {
 			t.Errorf("%d bytes for a width of %g", len(page), width)
 		}
@@ -80,19 +80,19 @@ func TestFigures(t *testing.T) {
 // A model with a short or partial history gets only the charts that it has data for.
 func TestFiguresOfShortHistories(t *testing.T) {
 	one := model(1)
-	one.Served, one.Now, one.Learned, one.Label.Type = nil, quality.Now{}, progress.Curve{}, tidemill.Regression
+	one.Served, one.Now, one.Learned, one.Label.Type = nil, quality.Now{}, progress.LearningCurve{}, tidemill.Regression
 	numbers := model(3)
 	numbers.Label = quality.Label{Column: "rent", Type: tidemill.Regression}
 	numbers.Now.Live.Loss, numbers.Learned.Calibration = 72, nil
 	drifts := model(3)
-	drifts.Now.Drift = []quality.Drift{{Column: "<i>", What: "column <i> is missing in 40 % of the rows, before in 1 %"}, {What: "the loss has risen"}}
+	drifts.Now.Drift = []quality.DriftAlarm{{Column: "<i>", What: "column <i> is missing in 40 % of the rows, before in 1 %"}, {What: "the loss has risen"}}
 	for name, c := range map[string]struct {
 		m    *quality.Model
 		want string
 	}{
 		"nothing": {&quality.Model{}, ""},
 		"one":     {one, "lag age "},
-		"learned": {&quality.Model{Learned: progress.Curve{Windows: []progress.LossWindow{{Until: 40, Loss: 0.5, Constant: 0.6}}}}, "loss "},
+		"learned": {&quality.Model{Learned: progress.LearningCurve{Windows: []progress.LossWindow{{Until: 40, Loss: 0.5, Constant: 0.6}}}}, "loss "},
 		"numbers": {numbers, "loss lag age "},
 		"drifts":  {drifts, "loss calibration lag age drift "},
 	} {
@@ -100,11 +100,11 @@ func TestFiguresOfShortHistories(t *testing.T) {
 		for _, f := range figures {
 			got += f.ID + " "
 		}
-		if page := HTML(figures, 500); got != c.want || strings.Contains(page, "NaN") || strings.Contains(page, "Inf") {
+		if page := FigureGridHTML(figures, 500); got != c.want || strings.Contains(page, "NaN") || strings.Contains(page, "Inf") {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
-	if page := HTML(QualityFigures(drifts, time.UTC), 500); !strings.Contains(page, "<dt>&lt;i&gt;</dt><dd>column &lt;i&gt; is missing in 40 %") || !strings.Contains(page, "<dt>predictions</dt>") {
+	if page := FigureGridHTML(QualityFigures(drifts, time.UTC), 500); !strings.Contains(page, "<dt>&lt;i&gt;</dt><dd>column &lt;i&gt; is missing in 40 %") || !strings.Contains(page, "<dt>predictions</dt>") {
 		t.Error("the drift alarms are not listed")
 	}
 	if got := QualityFigures(numbers, time.UTC)[0].Headline; got != "Served: RMSE 12, baseline 1.18, on the newest 900 rows." {
@@ -144,7 +144,7 @@ func TestReport(t *testing.T) {
 			Rows: 40, LogLoss: &half, AUC: &half, Precision: &half, Labels: []string{"not " + evil, evil}, Confusion: [][]float64{{1, 2}, {3, 4}},
 			Calibration: []evalmetrics.CalibrationBin{{From: 0, To: 0.1, Rows: 40, Mean: 0.05, True: 0.07}},
 		},
-		Slices:     []evalmetrics.Group{{Value: evil, Result: evalmetrics.Result{Rows: 3}}},
+		Slices:     []evalmetrics.GroupMetrics{{Value: evil, Result: evalmetrics.Result{Rows: 3}}},
 		Importance: &attribution.Importance{Loss: "log_loss", Value: 0.5, Rows: 40, Columns: []attribution.Column{{Name: evil, Importance: 0.2, Spread: 0.1}, {Name: "none", Importance: -0.01}}},
 	}}
 	var b strings.Builder

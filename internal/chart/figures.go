@@ -17,7 +17,7 @@ type Figure struct {
 	ID    string // unique among the figures of one model
 	Title string
 	Says  string // the figure's caption
-	// Headline states the model's loss and its baseline. Only the JSON form has it, because HTML pages show these numbers at their top.
+	// Headline states the model's loss and its baseline. Only the JSON form has it, because FigureGridHTML pages show these numbers at their top.
 	Headline  string
 	Key       []Line // entries of the legend; only their Name and Class are used
 	Plot      *Plot
@@ -40,16 +40,16 @@ const (
 
 // QualityFigures returns all charts that a model's history has data for. Times are formatted in zone.
 func QualityFigures(m *quality.Model, zone *time.Location) []Figure {
-	b := newBuilder(m, zone)
-	return nonNilFigures(b.lossFigure(), TrainingCalibration(m), RecentReasons(m.Now.Alerts), b.lagFigure(), b.freshnessFigure(), b.driftList())
+	b := newFigureBuilder(m, zone)
+	return nonNilFigures(b.lossFigure(), TrainingCalibrationFigure(m), RecentAlertReasonsFigure(m.Now.Alerts), b.lagFigure(), b.freshnessFigure(), b.driftAlarmList())
 }
 
-// OverTime returns the charts of loss, lag and freshness, limited to the versions that were created at or after since. It returns nil if
+// FiguresOverTime returns the charts of loss, lag and freshness, limited to the versions that were created at or after since. It returns nil if
 // there is no such version. The zero time selects the whole history.
-func OverTime(m *quality.Model, zone *time.Location, since time.Time) []Figure {
-	b := newBuilder(m, zone)
+func FiguresOverTime(m *quality.Model, zone *time.Location, since time.Time) []Figure {
+	b := newFigureBuilder(m, zone)
 	if !since.IsZero() {
-		first := b.versions.firstSince(since.UnixMilli())
+		first := b.versions.firstVersionSince(since.UnixMilli())
 		if first == len(b.versions) {
 			return nil
 		}
@@ -79,15 +79,15 @@ type figureBuilder struct {
 	windows    []progress.LossWindow // windows of progressive validation that lie within the time range
 }
 
-func newBuilder(m *quality.Model, zone *time.Location) *figureBuilder {
+func newFigureBuilder(m *quality.Model, zone *time.Location) *figureBuilder {
 	b := &figureBuilder{m: m, zone: zone, regression: m.Label.Type == tidemill.Regression, windows: m.Learned.Windows}
 	b.versions, b.restarted = newTimeline(m.Versions)
 	return b
 }
 
-// examplesNow returns the current number of trained rows, which is the X coordinate of the present. A job's row count
+// currentTrainedRows returns the current number of trained rows, which is the X coordinate of the present. A job's row count
 // falls after a rewind, but the result is never below the last version's count.
-func (b *figureBuilder) examplesNow() int64 {
+func (b *figureBuilder) currentTrainedRows() int64 {
 	if n := len(b.versions); n > 0 {
 		return max(b.m.Now.Examples, b.versions[n-1].Examples)
 	}
@@ -102,22 +102,22 @@ func (b *figureBuilder) lagFigure() *Figure {
 	fig := &Figure{ID: "lag", Title: "Training lag", Head: []string{"Rows trained", "Time", "Rows behind"}}
 	add := func(examples, at, rows int64) {
 		line.X, line.Y = append(line.X, float64(examples)), append(line.Y, float64(rows))
-		fig.Rows = append(fig.Rows, []string{numtext.Count(examples), fullTime(b.zone, at), numtext.Count(rows)})
+		fig.Rows = append(fig.Rows, []string{numtext.Count(examples), formatFullTime(b.zone, at), numtext.Count(rows)})
 	}
 	for _, v := range b.versions {
 		add(v.Examples, v.Made, v.Missed)
 	}
 	if b.m.Now.At > 0 {
-		add(b.examplesNow(), b.m.Now.At, b.m.Now.Behind)
+		add(b.currentTrainedRows(), b.m.Now.At, b.m.Now.Behind)
 	}
-	fig.Plot = &Plot{Lines: []Line{line}, Values: line.X, Top: axisLimit(line.Y)}
-	b.versions.labelAxis(fig.Plot, b.zone)
+	fig.Plot = &Plot{Lines: []Line{line}, Values: line.X, Top: yLimitWithoutOutliers(line.Y)}
+	b.versions.setXAxisTexts(fig.Plot, b.zone)
 	fig.Says = fmt.Sprintf("Rows waiting to be trained on when each version became ready. Now: %s.", numtext.Count(b.m.Now.Behind))
 	return fig
 }
 
-// driftList lists the drift alarms. It returns nil if there are none.
-func (b *figureBuilder) driftList() *Figure {
+// driftAlarmList lists the drift alarms. It returns nil if there are none.
+func (b *figureBuilder) driftAlarmList() *Figure {
 	if len(b.m.Now.Drift) == 0 {
 		return nil
 	}
@@ -128,8 +128,8 @@ func (b *figureBuilder) driftList() *Figure {
 	return fig
 }
 
-// axisLimit returns an upper limit for a Y axis that cuts off outliers, but never the last value.
-func axisLimit(values []float64) float64 {
+// yLimitWithoutOutliers returns an upper limit for a Y axis that cuts off outliers, but never the last value.
+func yLimitWithoutOutliers(values []float64) float64 {
 	sorted := slices.Sorted(slices.Values(values))
 	return max(5*sorted[len(sorted)*9/10], values[len(values)-1])
 }
@@ -155,7 +155,7 @@ func (b *figureBuilder) freshnessFigure() *Figure {
 		}
 		s := float64(v.Made-since) / 1000
 		line.X, line.Y = append(line.X, float64(v.Examples)), append(line.Y, s)
-		fig.Rows = append(fig.Rows, []string{numtext.Count(v.Examples), fullTime(b.zone, v.Made), Span(s)})
+		fig.Rows = append(fig.Rows, []string{numtext.Count(v.Examples), formatFullTime(b.zone, v.Made), Span(s)})
 	}
 	if len(line.X) == 0 {
 		return nil
@@ -165,11 +165,11 @@ func (b *figureBuilder) freshnessFigure() *Figure {
 		fig.Says = "Age of the newest trained event when each version was created."
 	}
 	fig.Says += " Latest: " + Span(line.Y[len(line.Y)-1]) + "."
-	size, unit := durationUnit(min(slices.Max(line.Y), axisLimit(line.Y)))
+	size, unit := durationUnit(min(slices.Max(line.Y), yLimitWithoutOutliers(line.Y)))
 	for i := range line.Y {
 		line.Y[i] /= size
 	}
-	fig.Plot = &Plot{Lines: []Line{line}, Values: line.X, Unit: unit, Top: axisLimit(line.Y)}
-	b.versions.labelAxis(fig.Plot, b.zone)
+	fig.Plot = &Plot{Lines: []Line{line}, Values: line.X, Unit: unit, Top: yLimitWithoutOutliers(line.Y)}
+	b.versions.setXAxisTexts(fig.Plot, b.zone)
 	return fig
 }

@@ -85,9 +85,9 @@ func (h *Histogram) svg(width, height float64, title string) string {
 	}
 
 	var b strings.Builder
-	openSVG(&b, width, height, title, centres, bottom)
+	writeSVGOpenTag(&b, width, height, title, centres, bottom)
 	for v := 0.0; v <= top*(1+1e-9); v += unit {
-		gridLine(&b, left, right, y(v), percentLabel(v)[0])
+		writeGridLine(&b, left, right, y(v), percentAxisText(v)[0])
 	}
 	bar := min(maxBarWidth, 0.8*slot/float64(len(h.Series)))
 	labelEvery := int(math.Ceil(lineHeight / labelSine / slot))
@@ -103,7 +103,7 @@ func (h *Histogram) svg(width, height float64, title string) string {
 			fmt.Fprintf(&b, `<text transform="translate(%.1f %.1f)rotate(-35)" text-anchor="end">%s</text>`, centre+4, bottom+12, label)
 		}
 	}
-	xTitle(&b, (left+right)/2, height, h.XTitle)
+	writeXAxisTitle(&b, (left+right)/2, height, h.XTitle)
 	b.WriteString("</svg>")
 	return b.String()
 }

@@ -18,11 +18,11 @@ const (
 	padding = 34.0 // horizontal padding and border of a figure, both sides together
 )
 
-// HTML renders figures in a grid of the given width in pixels. With several widths, each chart is rendered once for each, and chart.css
+// FigureGridHTML renders figures in a grid of the given width in pixels. With several widths, each chart is rendered once for each, and chart.css
 // shows the one that fits.
-func HTML(figures []Figure, widths ...float64) string {
+func FigureGridHTML(figures []Figure, widths ...float64) string {
 	var b strings.Builder
-	perRow := maxPerRow(figures)
+	perRow := maxFiguresPerRow(figures)
 	fmt.Fprintf(&b, `<div class="figures"><div class="charts by%g">`, perRow)
 	chosen := func(i int) bool { return i >= 0 && i < len(figures) && figures[i].Choice != "" }
 	for i := range figures {
@@ -43,7 +43,7 @@ func HTML(figures []Figure, widths ...float64) string {
 	return b.String()
 }
 
-// write renders one figure of HTML.
+// write renders one figure of FigureGridHTML.
 func (f *Figure) write(b *strings.Builder, widths []float64, perRow float64) {
 	class := ""
 	if f.Wide {
@@ -69,8 +69,8 @@ func (f *Figure) write(b *strings.Builder, widths []float64, perRow float64) {
 	b.WriteString(`</figure>`)
 }
 
-// maxPerRow returns the number of figures per row on a wide screen, chosen so that the last row is full where possible.
-func maxPerRow(figures []Figure) float64 {
+// maxFiguresPerRow returns the number of figures per row on a wide screen, chosen so that the last row is full where possible.
+func maxFiguresPerRow(figures []Figure) float64 {
 	narrow := 0
 	for i := range figures {
 		if !figures[i].Wide {

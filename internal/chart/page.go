@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Page is a self-contained HTML page with figures and tables.
+// Page is a self-contained FigureGridHTML page with figures and tables.
 type Page struct {
 	Title   string
 	Text    []string // paragraphs below the title
@@ -30,9 +30,9 @@ const seriesColours = 6
 // SeriesClass returns the Line.Class for the i-th of several models or classes.
 func SeriesClass(i int) string { return fmt.Sprintf("series%d", i%seriesColours) }
 
-// ShortTime returns a label for t on an axis from first to last.
-func ShortTime(t, first, last time.Time) string {
-	return newClock(t.Location(), first.UnixMilli(), last.UnixMilli()).short(t.UnixMilli())
+// TimeAxisText returns a label for t on an axis from first to last.
+func TimeAxisText(t, first, last time.Time) string {
+	return newTimeFormatter(t.Location(), first.UnixMilli(), last.UnixMilli()).short(t.UnixMilli())
 }
 
 // WriteHTML writes the page. It has no scripts and loads nothing.
@@ -47,7 +47,7 @@ func (p *Page) WriteHTML(w io.Writer) error {
 	for _, text := range p.Text {
 		fmt.Fprintf(&b, "<p>%s</p>\n", html.EscapeString(text))
 	}
-	b.WriteString(HTML(p.Figures, widths...))
+	b.WriteString(FigureGridHTML(p.Figures, widths...))
 	for _, t := range p.Tables {
 		writeTable(&b, t.Title, t.Head, t.Rows)
 	}

@@ -64,8 +64,8 @@ func truncate(s string, limit int) string {
 	return s
 }
 
-// openSVG writes the opening tag of a chart. title is its text for screen readers. rows has the pixel position of each table row.
-func openSVG(b *strings.Builder, width, height float64, title string, rows []float64, bottom float64) {
+// writeSVGOpenTag writes the opening tag of a chart. title is its text for screen readers. rows has the pixel position of each table row.
+func writeSVGOpenTag(b *strings.Builder, width, height float64, title string, rows []float64, bottom float64) {
 	fmt.Fprintf(b, `<svg viewBox="0 0 %.0f %.0f" role="img" aria-label="%s"`, width, height, html.EscapeString(title))
 	if len(rows) > 0 {
 		fmt.Fprintf(b, ` data-at="%s" data-bottom="%.0f"`, strings.Trim(fmt.Sprintf("%.0f", rows), "[]"), bottom)
@@ -73,11 +73,11 @@ func openSVG(b *strings.Builder, width, height float64, title string, rows []flo
 	b.WriteString(`>`)
 }
 
-func gridLine(b *strings.Builder, left, right, y float64, label string) {
+func writeGridLine(b *strings.Builder, left, right, y float64, label string) {
 	fmt.Fprintf(b, `<path class="grid" d="M%.1f %.1fH%.1f"/><text x="%.1f" y="%.1f" text-anchor="end">%s</text>`, left, y, right, left-6, y+4, html.EscapeString(label))
 }
 
-func xTitle(b *strings.Builder, centre, height float64, title string) {
+func writeXAxisTitle(b *strings.Builder, centre, height float64, title string) {
 	if title != "" {
 		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, centre, height-2, html.EscapeString(title))
 	}
@@ -91,9 +91,9 @@ func (p *Plot) svg(width, height float64, title string) string {
 	}
 	label := func(v float64) string {
 		if p.Share || p.Percent {
-			return percentLabel(v)[0]
+			return percentAxisText(v)[0]
 		}
-		return strings.TrimSpace(tickLabel(v) + " " + p.Unit)
+		return strings.TrimSpace(formatTick(v) + " " + p.Unit)
 	}
 	unit := tickStep(highY-lowY, int(height/42))
 	first, last := math.Floor(lowY/unit), math.Ceil(highY/unit-1e-9)
@@ -122,13 +122,13 @@ func (p *Plot) svg(width, height float64, title string) string {
 	for i, v := range p.Values {
 		rows[i] = x(v)
 	}
-	openSVG(&b, width, height, title, rows, bottom)
+	writeSVGOpenTag(&b, width, height, title, rows, bottom)
 	for k := range int(last-first) + 1 {
 		v := (first + float64(k)) * unit
-		gridLine(&b, left, right, y(v), label(v))
+		writeGridLine(&b, left, right, y(v), label(v))
 	}
-	p.xLabels(&b, x, lowX, highX, left, bottom, right)
-	xTitle(&b, (left+right)/2, height, p.XTitle)
+	p.writeXAxisTexts(&b, x, lowX, highX, left, bottom, right)
+	writeXAxisTitle(&b, (left+right)/2, height, p.XTitle)
 	if p.YTitle != "" {
 		fmt.Fprintf(&b, `<text transform="translate(9 %.1f)rotate(-90)" text-anchor="middle">%s</text>`, (topMargin+bottom)/2, html.EscapeString(p.YTitle))
 	}
@@ -211,8 +211,8 @@ func ticks(low, high, limit float64) []float64 {
 	return out
 }
 
-// xLabels writes the labels of the X axis. A label that equals its left neighbour is omitted.
-func (p *Plot) xLabels(b *strings.Builder, x func(float64) float64, lowX, highX, left, bottom, right float64) {
+// writeXAxisTexts writes the labels of the X axis. A label that equals its left neighbour is omitted.
+func (p *Plot) writeXAxisTexts(b *strings.Builder, x func(float64) float64, lowX, highX, left, bottom, right float64) {
 	if p.Below == nil {
 		return
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/quality"
 )
 
-// Report is a self-contained HTML page about a model, for readers without access to the cluster.
+// Report is a self-contained FigureGridHTML page about a model, for readers without access to the cluster.
 type Report struct {
 	Model      *quality.Model
 	Serves     string // a sentence that names the serving version
@@ -33,16 +33,16 @@ type Evaluation struct {
 	evalmetrics.Result
 	LowThresholds []evalmetrics.ThresholdMetrics
 	Curve         evalmetrics.ThresholdCurve
-	Diagnostics   evalmetrics.Diagnostics
+	Diagnostics   evalmetrics.ChartData
 	Choices       []evalmetrics.ThresholdChoice
 	By            string // the column by which Slices are grouped
-	Slices        []evalmetrics.Group
+	Slices        []evalmetrics.GroupMetrics
 	Importance    *attribution.Importance
 	Remarks       []string // sentences about rows that were left out
 
 	// Budgets and Reasons are set for a model without a label. Budgets is a table whose first row is its heading.
 	Budgets [][]string
-	Reasons []progress.ReasonCount
+	Reasons []progress.AlertReasonCount
 }
 
 //go:embed report.css
@@ -74,7 +74,7 @@ func (r *Report) WriteHTML(w io.Writer) error {
 	}
 	if len(figures) > 0 {
 		b.WriteString("<h2>History</h2>\n")
-		b.WriteString(HTML(figures, widths...))
+		b.WriteString(FigureGridHTML(figures, widths...))
 	}
 	b.WriteString("\n</body></html>\n")
 	_, err := io.WriteString(w, b.String())
@@ -134,7 +134,7 @@ func (r *Report) writeEvaluation(b *strings.Builder, figures []Figure) {
 	r.writeClasses(b)
 	b.WriteString(`</div>`)
 	if len(figures) > 0 {
-		b.WriteString(HTML(figures, widths...))
+		b.WriteString(FigureGridHTML(figures, widths...))
 	}
 	r.writeSlices(b)
 }

@@ -41,14 +41,14 @@ func (t timeline) hasEventTimes() bool {
 	return len(t) > 0 && !slices.ContainsFunc(t, func(v quality.Version) bool { return v.Watermark == 0 })
 }
 
-// firstSince returns the index of the first version that was created at ms or later, or len(t).
-func (t timeline) firstSince(ms int64) int {
+// firstVersionSince returns the index of the first version that was created at ms or later, or len(t).
+func (t timeline) firstVersionSince(ms int64) int {
 	return sort.Search(len(t), func(i int) bool { return t[i].Made >= ms })
 }
 
-// timeAt returns the time at which the given number of rows had been trained. The function timeOf, either creationTime
+// timeAtTrainedRows returns the time at which the given number of rows had been trained. The function timeOf, either creationTime
 // or eventTime, selects the kind of time. ok is false before the first version.
-func (t timeline) timeAt(examples float64, timeOf func(*quality.Version) int64) (ms int64, ok bool) {
+func (t timeline) timeAtTrainedRows(examples float64, timeOf func(*quality.Version) int64) (ms int64, ok bool) {
 	if len(t) == 0 {
 		return 0, false
 	}
@@ -64,9 +64,9 @@ func (t timeline) timeAt(examples float64, timeOf func(*quality.Version) int64) 
 	return timeOf(a) + int64(share*float64(timeOf(b)-timeOf(a))), true
 }
 
-// examplesAt returns the number of trained rows at a wall-clock time. ok is false more than a second before the first version.
-func (t timeline) examplesAt(ms int64) (examples float64, ok bool) {
-	i := t.firstSince(ms)
+// trainedRowsAtTime returns the number of trained rows at a wall-clock time. ok is false more than a second before the first version.
+func (t timeline) trainedRowsAtTime(ms int64) (examples float64, ok bool) {
+	i := t.firstVersionSince(ms)
 	switch {
 	case len(t) == 0 || i == 0 && t[0].Made-ms > 1000:
 		return 0, false
@@ -79,8 +79,8 @@ func (t timeline) examplesAt(ms int64) (examples float64, ok bool) {
 	return float64(a.Examples) + float64(b.Examples-a.Examples)*float64(ms-a.Made)/float64(b.Made-a.Made), true
 }
 
-// labelAxis labels a plot's X axis with the trained rows, the wall-clock time and, if there is one, the event time.
-func (t timeline) labelAxis(p *Plot, zone *time.Location) {
+// setXAxisTexts labels a plot's X axis with the trained rows, the wall-clock time and, if there is one, the event time.
+func (t timeline) setXAxisTexts(p *Plot, zone *time.Location) {
 	p.Left = []string{"rows"}
 	if len(t) == 0 {
 		p.Below = func(x float64) []string { return []string{numtext.Count(int64(x))} }
@@ -95,8 +95,8 @@ func (t timeline) labelAxis(p *Plot, zone *time.Location) {
 		labels := []string{numtext.Count(int64(x))}
 		for _, timeOf := range times {
 			label := ""
-			if ms, ok := t.timeAt(x, timeOf); ok {
-				label = newClock(zone, timeOf(&t[0]), timeOf(&t[len(t)-1])).short(ms)
+			if ms, ok := t.timeAtTrainedRows(x, timeOf); ok {
+				label = newTimeFormatter(zone, timeOf(&t[0]), timeOf(&t[len(t)-1])).short(ms)
 			}
 			labels = append(labels, label)
 		}

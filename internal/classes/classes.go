@@ -132,13 +132,13 @@ func mayBeMisspelling(a, b string) bool {
 	return long && (swapped || len(x) <= 1 && len(y) <= 1) && !slices.ContainsFunc(slices.Concat(x, y), unicode.IsDigit)
 }
 
-// CanName reports whether a value can be the name of a new class.
-func CanName(value string) bool {
+// IsValidName reports whether a value can be the name of a new class.
+func IsValidName(value string) bool {
 	return len(value) <= MaxName && utf8.ValidString(value) && !tidemill.NoLabel(value)
 }
 
-// Extends reports whether the first class list consists of the second list followed by more classes. It is false if the
+// ExtendsClassList reports whether the first class list consists of the second list followed by more classes. It is false if the
 // second list is empty.
-func Extends(now, was []string) bool {
+func ExtendsClassList(now, was []string) bool {
 	return len(was) > 0 && len(now) > len(was) && slices.Equal(now[:len(was)], was)
 }

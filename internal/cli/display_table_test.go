@@ -53,7 +53,7 @@ func TestTablesFit(t *testing.T) {
 
 func TestCommandsAreRewrittenAndStayOnOneLine(t *testing.T) {
 	var b strings.Builder
-	w := display.Rewriter{W: &b, Rewrite: strings.NewReplacer("tidemill job", "./tidemill job --data-dir d").Replace}
+	w := display.RewritingWriter{W: &b, Rewrite: strings.NewReplacer("tidemill job", "./tidemill job --data-dir d").Replace}
 	text := strings.Repeat("word ", 18) + "run: tidemill job m resume"
 	display.Table(w, "JOB REASON", [][]string{{"m", text}})
 	display.Paragraph(w, "m    ", text)

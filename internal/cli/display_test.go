@@ -21,7 +21,7 @@ func TestEscaper(t *testing.T) {
 		"a\tb\nc é 中": "a\tb\nc é 中", "\x1b[2Jx": `\u001b[2Jx`, "\x07\r\x7f": `\u0007\u000d\u007f`, "\u009b31m": `\u009b31m`, "ab\u202edc": `ab\u202edc`, "\xff\x1b": "\xff" + `\u001b`,
 	} {
 		var b bytes.Buffer
-		if n, err := (display.Escaper{W: &b}).Write([]byte(text)); n != len(text) || err != nil || b.String() != want {
+		if n, err := (display.ControlCharEscaper{W: &b}).Write([]byte(text)); n != len(text) || err != nil || b.String() != want {
 			t.Errorf("%q: %q, %d, %v; want %q", text, b.String(), n, err, want)
 		}
 	}
@@ -31,7 +31,7 @@ func TestEscaper(t *testing.T) {
 		t.Fatal(err)
 	}
 	var b bytes.Buffer
-	_, _ = display.Escaper{W: &b}.Write(text)
+	_, _ = display.ControlCharEscaper{W: &b}.Write(text)
 	var out string
 	if err := json.Unmarshal(b.Bytes(), &out); err != nil || out != in {
 		t.Errorf("JSON: %q is read as %q, %v", b.String(), out, err)

@@ -29,14 +29,14 @@ func TestPrepare(t *testing.T) {
 		"bad.yaml:1":                   {File: clitest.WriteFile(t, dir, "bad.yaml", "modle: m\n")},
 		"missing.yaml":                 {File: filepath.Join(dir, "missing.yaml")},
 	} {
-		if _, err := jobctl.Prepare(o); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), want) {
+		if _, err := jobctl.PrepareSubmission(o); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", o, err, want)
 		}
 	}
-	if s, err := jobctl.Prepare(jobctl.SubmitOptions{File: pipe}); err != nil || !s.Pipe {
+	if s, err := jobctl.PrepareSubmission(jobctl.SubmitOptions{File: pipe}); err != nil || !s.Pipe {
 		t.Errorf("pipe: %+v, %v", s, err)
 	}
-	if s, err := jobctl.Prepare(jobctl.SubmitOptions{Job: jobfile.MinimalJob{Topic: "clicks", Label: "y"}}); err != nil || !bytes.Contains(s.Job.YAML, []byte("model: clicks")) {
+	if s, err := jobctl.PrepareSubmission(jobctl.SubmitOptions{Job: jobfile.MinimalJob{Topic: "clicks", Label: "y"}}); err != nil || !bytes.Contains(s.Job.YAML, []byte("model: clicks")) {
 		t.Errorf("job from flags: %+v, %v", s, err)
 	}
 }
@@ -49,7 +49,7 @@ func TestLifeOfAJob(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	s, err := jobctl.Prepare(jobctl.SubmitOptions{File: "-", Stdin: strings.NewReader(clitest.Job)})
+	s, err := jobctl.PrepareSubmission(jobctl.SubmitOptions{File: "-", Stdin: strings.NewReader(clitest.Job)})
 	if err == nil {
 		_, err = s.Send(ctx, c)
 	}
@@ -61,7 +61,7 @@ func TestLifeOfAJob(t *testing.T) {
 	}
 	control := func(verb string) {
 		t.Helper()
-		if _, err := jobctl.Control(ctx, c, "m", verb, ""); err != nil {
+		if _, err := jobctl.ChangeJobState(ctx, c, "m", verb, ""); err != nil {
 			t.Fatalf("%s: %v", verb, err)
 		}
 	}
@@ -92,7 +92,7 @@ func TestLifeOfAJob(t *testing.T) {
 	if _, err := wait(jobctl.WaitCondition{Champion: 1000}); err == nil || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("waiting for a version that the finished job did not make: %v", err)
 	}
-	if _, err := jobctl.Control(ctx, c, "other", "show", ""); !errors.Is(err, tidemill.ErrNotFound) {
+	if _, err := jobctl.ChangeJobState(ctx, c, "other", "show", ""); !errors.Is(err, tidemill.ErrNotFound) {
 		t.Errorf("unknown job: %v", err)
 	}
 }

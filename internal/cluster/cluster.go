@@ -136,11 +136,11 @@ func New(cfg Config) (*Cluster, error) {
 	ml.Label = cfg.Label
 	ml.SecretKey = cfg.Key
 	ml.Logger = lib
-	ml.Delegate = (*delegate)(c)
-	ml.Events = (*delegate)(c)
-	ml.Alive = (*delegate)(c)
-	ml.Merge = (*delegate)(c)
-	ml.Conflict = (*delegate)(c)
+	ml.Delegate = (*memberlistDelegate)(c)
+	ml.Events = (*memberlistDelegate)(c)
+	ml.Alive = (*memberlistDelegate)(c)
+	ml.Merge = (*memberlistDelegate)(c)
+	ml.Conflict = (*memberlistDelegate)(c)
 	// With these settings, an unresponsive member is declared dead after two to three seconds in a small cluster;
 	// memberlist's defaults take six. A ping that is lost over UDP is retried over TCP.
 	ml.ProbeInterval = 500 * time.Millisecond
@@ -165,7 +165,7 @@ func (c *Cluster) setSelf(m Member) error {
 	if m.Host == "" {
 		m.Host, _, _ = net.SplitHostPort(c.addr)
 	}
-	b, err := encode(m)
+	b, err := encodeMemberMetadata(m)
 	if err != nil {
 		return err
 	}
@@ -252,10 +252,10 @@ func (c *Cluster) Run(ctx context.Context) error {
 	c.list = list
 	c.mu.Unlock()
 	// Abort outgoing connections when ctx ends, so that shutdown does not wait for them.
-	unhook := context.AfterFunc(ctx, c.transport.hangUp)
+	unhook := context.AfterFunc(ctx, c.transport.abortOutgoingConns)
 	defer unhook()
 
-	err = c.runJoined(ctx, list)
+	err = c.joinAndRun(ctx, list)
 
 	if lerr := list.Leave(leaveWait); lerr != nil {
 		c.logger.Debug("could not announce leaving the cluster; other nodes will detect it", "error", lerr)
@@ -272,7 +272,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	return err
 }
 
-func (c *Cluster) runJoined(ctx context.Context, list *memberlist.Memberlist) error {
+func (c *Cluster) joinAndRun(ctx context.Context, list *memberlist.Memberlist) error {
 	if err := c.join(ctx, list); err != nil {
 		return err
 	}

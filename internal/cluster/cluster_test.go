@@ -74,7 +74,7 @@ func startFragile(t *testing.T, cfg Config) (c *Cluster, crash func()) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	go func() { done <- c.runJoined(ctx, list) }()
+	go func() { done <- c.joinAndRun(ctx, list) }()
 	crashed := false
 	crash = func() {
 		if crashed {
@@ -322,7 +322,7 @@ func TestMissing(t *testing.T) {
 		t.Error("a node lost long ago is not forgotten")
 	}
 	for i := range 2 * maxLost {
-		(*delegate)(c).NotifyLeave(&memberlist.Node{Name: fmt.Sprint("x", i), Addr: net.IPv4(10, 1, byte(i>>8), byte(i)), Port: 1})
+		(*memberlistDelegate)(c).NotifyLeave(&memberlist.Node{Name: fmt.Sprint("x", i), Addr: net.IPv4(10, 1, byte(i>>8), byte(i)), Port: 1})
 	}
 	if len(c.lost) > maxLost {
 		t.Errorf("%d lost members are kept", len(c.lost))

@@ -58,8 +58,8 @@ type memberMetadata struct {
 	Follows  int64  `json:"f,omitempty"`
 }
 
-// encode returns the wire metadata of m. It returns an error if m is invalid or too large.
-func encode(m Member) ([]byte, error) {
+// encodeMemberMetadata returns the wire metadata of m. It returns an error if m is invalid or too large.
+func encodeMemberMetadata(m Member) ([]byte, error) {
 	if err := validateMember(m); err != nil {
 		return nil, err
 	}
@@ -89,8 +89,8 @@ func encode(m Member) ([]byte, error) {
 	return b, nil
 }
 
-// decode parses metadata that was written by encode, in this release or another.
-func decode(id string, b []byte) (Member, error) {
+// decodeMemberMetadata parses metadata that was written by encode, in this release or another.
+func decodeMemberMetadata(id string, b []byte) (Member, error) {
 	var w memberMetadata
 	if len(b) > maxMeta {
 		return Member{}, tidemill.Invalid("the description of node %.80q has %d bytes, more than %d", "", id, len(b), maxMeta)

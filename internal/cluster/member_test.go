@@ -19,18 +19,18 @@ func full() Member {
 }
 
 func TestDescriptions(t *testing.T) {
-	b, err := encode(full())
+	b, err := encodeMemberMetadata(full())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := decode("node-1", b); err != nil || !reflect.DeepEqual(got, full()) {
+	if got, err := decodeMemberMetadata("node-1", b); err != nil || !reflect.DeepEqual(got, full()) {
 		t.Fatalf("%s became %+v, %v", b, got, err)
 	}
 	// The metadata must fit even with five roles and a very long host name.
 	m := full()
 	m.Host = strings.Repeat("a", 63) + "." + strings.Repeat("b", 63) + "." + strings.Repeat("c", 63) + ".example.internal"
 	m.RPC, m.GRPC, m.HTTP, m.Stream = m.Host+":7947", m.Host+":8500", m.Host+":8501", m.Host+":4222"
-	if b, err = encode(m); err != nil || len(b) > 400 {
+	if b, err = encodeMemberMetadata(m); err != nil || len(b) > 400 {
 		t.Fatalf("%d bytes, %v", len(b), err)
 	}
 	for name, spoil := range map[string]func(*Member){
@@ -47,21 +47,21 @@ func TestDescriptions(t *testing.T) {
 	} {
 		m := full()
 		spoil(&m)
-		if _, err := encode(m); !errors.Is(err, tidemill.ErrInvalid) {
+		if _, err := encodeMemberMetadata(m); !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	for _, other := range []string{"", "x", "[]", `{"r":","}`, `{"c":"x"}`, `{"n":-1}`, `{"n":"1"}`, `{"c":":70000"}`, `{"r":"` + strings.Repeat("a", 600) + `"}`} {
-		if m, err := decode("x", []byte(other)); !errors.Is(err, tidemill.ErrInvalid) {
+		if m, err := decodeMemberMetadata("x", []byte(other)); !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("%q became %+v, %v", other, m, err)
 		}
 	}
 	// Earlier releases publish a single protocol version.
-	if m, err := decode("x", []byte(`{"r":"ps","p":1}`)); err != nil || m.Protocols != (tidemill.Protocols{Min: 1, Max: 1}) {
+	if m, err := decodeMemberMetadata("x", []byte(`{"r":"ps","p":1}`)); err != nil || m.Protocols != (tidemill.Protocols{Min: 1, Max: 1}) {
 		t.Errorf("got %+v, %v", m, err)
 	}
 	// A later release may publish unknown keys.
-	if m, err := decode("x", []byte(`{"r":"ps","z":{"new":1}}`)); err != nil || !m.HasRole("ps") || m.HasRole("p") {
+	if m, err := decodeMemberMetadata("x", []byte(`{"r":"ps","z":{"new":1}}`)); err != nil || !m.HasRole("ps") || m.HasRole("p") {
 		t.Errorf("got %+v, %v", m, err)
 	}
 }
@@ -88,18 +88,18 @@ func TestDescriptionsRoundTrip(t *testing.T) {
 			m.Roles = r
 		}
 		m.RPC, m.GRPC, m.HTTP, m.Stream = addr("rpc", m.Host), addr("grpc", m.Host), addr("http", m.Host), addr("stream", m.Host)
-		b, err := encode(m)
+		b, err := encodeMemberMetadata(m)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := decode(m.ID, b); err != nil || !reflect.DeepEqual(got, m) {
+		if got, err := decodeMemberMetadata(m.ID, b); err != nil || !reflect.DeepEqual(got, m) {
 			t.Fatalf("%+v became %s, then %+v, %v", m, b, got, err)
 		}
 	})
 }
 
 func FuzzDecode(f *testing.F) {
-	b, err := encode(full())
+	b, err := encodeMemberMetadata(full())
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -107,18 +107,18 @@ func FuzzDecode(f *testing.F) {
 	f.Add([]byte(`{"h":"[","c":":1"}`))
 	f.Add([]byte(`{"h":"1","c":"[1]:1"}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		m, err := decode("n", b)
+		m, err := decodeMemberMetadata("n", b)
 		if err != nil {
 			return
 		}
-		again, err := encode(m)
+		again, err := encodeMemberMetadata(m)
 		if errors.Is(err, tidemill.ErrInvalid) && strings.Contains(err.Error(), "gossip carries") {
 			return // re-encoding may spell the same metadata with more bytes than the limit
 		}
 		if err != nil {
 			t.Fatalf("%s was read as %+v, which is not written: %v", b, m, err)
 		}
-		if n, err := decode("n", again); err != nil || !reflect.DeepEqual(n, m) {
+		if n, err := decodeMemberMetadata("n", again); err != nil || !reflect.DeepEqual(n, m) {
 			t.Fatalf("%s became %+v, then %s, then %+v, %v", b, m, again, n, err)
 		}
 	})

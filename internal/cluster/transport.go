@@ -35,7 +35,7 @@ func listen(bind string, isDefault bool, logger *log.Logger) (*transport, string
 	// Resolve the host here, because memberlist would treat a host name as "all interfaces".
 	ip := "0.0.0.0"
 	if host != "" {
-		found, err := resolve(host)
+		found, err := resolveHostIP(host)
 		if err != nil {
 			return nil, "", 0, tidemill.Invalid("the host of %.80q has no address", "use 127.0.0.1, 0.0.0.0 or one of this machine's", bind)
 		}
@@ -46,11 +46,11 @@ func listen(bind string, isDefault bool, logger *log.Logger) (*transport, string
 	}
 	nt, err := open(int(port))
 	// memberlist picks a free TCP port first, and the same UDP port may be taken, so retry.
-	for try := 0; err != nil && inUse(err) && (port == 0 || isDefault) && try < 10; try++ {
+	for try := 0; err != nil && isAddrInUse(err) && (port == 0 || isDefault) && try < 10; try++ {
 		nt, err = open(0)
 	}
 	if err != nil {
-		if inUse(err) {
+		if isAddrInUse(err) {
 			return nil, "", 0, fmt.Errorf("gossip port %d is in use; stop what uses it, or choose another (0 takes any free one): %w", port, tidemill.ErrExists)
 		}
 		return nil, "", 0, fmt.Errorf("gossip port %d cannot be listened on; choose another, or an address of this machine: %w", port, tidemill.ErrInvalid)
@@ -59,12 +59,12 @@ func listen(bind string, isDefault bool, logger *log.Logger) (*transport, string
 	return &transport{NetTransport: nt, bound: net.JoinHostPort(ip, strconv.Itoa(got)), ended: make(chan struct{})}, ip, got, nil
 }
 
-// inUse reports whether err means that the address is in use. It matches the text, because memberlist does not wrap the
+// isAddrInUse reports whether err means that the address is in use. It matches the text, because memberlist does not wrap the
 // error.
-func inUse(err error) bool { return strings.Contains(err.Error(), "address already in use") }
+func isAddrInUse(err error) bool { return strings.Contains(err.Error(), "address already in use") }
 
-// resolve returns an IP address of host, preferring IPv4.
-func resolve(host string) (net.IP, error) {
+// resolveHostIP returns an IP address of host, preferring IPv4.
+func resolveHostIP(host string) (net.IP, error) {
 	ips, err := net.LookupIP(host)
 	if err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func advertisedAddress(tr *transport, host string, port int, advertise string) (
 		if err != nil || perr != nil || h == "" {
 			return nil, 0, tidemill.Invalid("%.80q is not an address to advertise", "give the HOST:PORT that other nodes can reach", advertise)
 		}
-		ip, err := resolve(h)
+		ip, err := resolveHostIP(h)
 		if err != nil || ip.IsUnspecified() {
 			return nil, 0, tidemill.Invalid("the host of %.80q has no address that others can reach", "advertise one that has", advertise)
 		}
@@ -107,12 +107,12 @@ func advertisedAddress(tr *transport, host string, port int, advertise string) (
 	return nil, 0, tidemill.Invalid("it is not clear which address of this machine other nodes can reach", "set it with --advertise")
 }
 
-// hangUp aborts all current and future outgoing connections.
-func (t *transport) hangUp() { t.once.Do(func() { close(t.ended) }) }
+// abortOutgoingConns aborts all current and future outgoing connections.
+func (t *transport) abortOutgoingConns() { t.once.Do(func() { close(t.ended) }) }
 
 // Shutdown implements memberlist.Transport.
 func (t *transport) Shutdown() error {
-	t.hangUp()
+	t.abortOutgoingConns()
 	return t.NetTransport.Shutdown()
 }
 
@@ -150,7 +150,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	return c, nil
 }
 
-// outgoingConn is an outgoing connection, which hangUp closes.
+// outgoingConn is an outgoing connection, which abortOutgoingConns closes.
 type outgoingConn struct {
 	net.Conn
 	once   sync.Once

@@ -42,8 +42,8 @@ const (
 	minMissingRows = 40 // A partly missing column is reported only if at least this many rows have no value.
 )
 
-// A Census counts present and missing values in the columns that a job reads, and in columns with similar names.
-type Census struct {
+// A PresenceCounts counts present and missing values in the columns that a job reads, and in columns with similar names.
+type PresenceCounts struct {
 	names  []string
 	rows   int
 	values map[string]int         // number of rows with a value, by column, including columns that the job does not read
@@ -65,8 +65,8 @@ type Census struct {
 }
 
 // New returns an empty census of the named columns. time is the name of the event-time column, or "" if there is none.
-func New(names []string, time string) *Census {
-	return &Census{names: names, time: time, values: map[string]int{}, gone: map[string]map[int]int{}, alike: map[string]map[string]int{}, texts: map[string]*suspiciousTextCounts{}}
+func New(names []string, time string) *PresenceCounts {
+	return &PresenceCounts{names: names, time: time, values: map[string]int{}, gone: map[string]map[int]int{}, alike: map[string]map[string]int{}, texts: map[string]*suspiciousTextCounts{}}
 }
 
 // normalizeName lowercases a name and removes all but letters and digits, so that different spellings of it compare equal.
@@ -80,7 +80,7 @@ func normalizeName(name string) string {
 }
 
 // Count adds the next rows of partition p.
-func (c *Census) Count(p int, rows arrow.RecordBatch) {
+func (c *PresenceCounts) Count(p int, rows arrow.RecordBatch) {
 	n := int(rows.NumRows())
 	c.rows += n
 	fields, has := rows.Schema().Fields(), make([][]bool, rows.NumCols())
@@ -97,7 +97,7 @@ func (c *Census) Count(p int, rows arrow.RecordBatch) {
 		if at < 0 {
 			continue
 		}
-		c.countTexts(name, rows.Column(at))
+		c.countSuspiciousTexts(name, rows.Column(at))
 		if c.gone[name] == nil {
 			c.gone[name] = map[int]int{}
 		}
@@ -134,7 +134,7 @@ func presenceMask(a arrow.Array) []bool {
 }
 
 // Add merges the counts of newer rows into c, a census of past rows. Older counts decay by being halved.
-func (c *Census) Add(now *Census) {
+func (c *PresenceCounts) Add(now *PresenceCounts) {
 	if c.names == nil {
 		*c = *New(now.names, now.time)
 	}
@@ -151,13 +151,13 @@ func (c *Census) Add(now *Census) {
 }
 
 // RecordArrivalDelay records the delay between a row's event time and its arrival.
-func (c *Census) RecordArrivalDelay(d time.Duration) { c.late = append(c.late, d) }
+func (c *PresenceCounts) RecordArrivalDelay(d time.Duration) { c.late = append(c.late, d) }
 
 // Rows returns the number of rows counted.
-func (c *Census) Rows() int { return c.rows }
+func (c *PresenceCounts) Rows() int { return c.rows }
 
 // presentShare returns the fraction of c's rows that have a value in a column.
-func (c *Census) presentShare(column string) float64 {
+func (c *PresenceCounts) presentShare(column string) float64 {
 	if c.rows == 0 {
 		return 0
 	}
@@ -165,7 +165,7 @@ func (c *Census) presentShare(column string) float64 {
 }
 
 // Findings returns the anomalies in the newest rows, which c has counted, compared with the census of past rows.
-func (c *Census) Findings(past *Census) []Finding {
+func (c *PresenceCounts) Findings(past *PresenceCounts) []Finding {
 	var out []Finding
 	column := func(name, format string, args ...any) {
 		out = append(out, Finding{Column, name, fmt.Sprintf(format, args...)})
@@ -193,12 +193,12 @@ func (c *Census) Findings(past *Census) []Finding {
 			column(name, "column %q has no value in any of %d rows checked", name, c.rows+past.rows)
 		}
 	}
-	return slices.Concat(out, c.recordFindings(), c.timeFindings())
+	return slices.Concat(out, c.misreadRecordFindings(), c.eventTimeFindings())
 }
 
 // newColumns returns the columns that the job does not read and that have values in the newest rows but had none in the
 // past.
-func (c *Census) newColumns(past *Census) []string {
+func (c *PresenceCounts) newColumns(past *PresenceCounts) []string {
 	var out []string
 	for _, name := range sortedKeys(c.values) {
 		if !slices.Contains(c.names, name) && past.values[name] == 0 {
@@ -208,8 +208,8 @@ func (c *Census) newColumns(past *Census) []string {
 	return out
 }
 
-// timeFindings reports event times that are implausibly far from their rows' arrival times.
-func (c *Census) timeFindings() []Finding {
+// eventTimeFindings reports event times that are implausibly far from their rows' arrival times.
+func (c *PresenceCounts) eventTimeFindings() []Finding {
 	if f, ok := c.disorderFindings(); ok {
 		return []Finding{f}
 	}
@@ -223,18 +223,18 @@ func (c *Census) timeFindings() []Finding {
 	ahead, _ := slices.BinarySearch(c.late, -clockSlack)
 	if ahead > 0 {
 		return []Finding{{Kind: Time, Column: c.time, What: fmt.Sprintf(
-			"%d of the newest %d event times are later than the rows' arrival, by up to %s, and do not advance the watermark: check the producer's clock, the time zone and the column's unit", ahead, len(c.late), formatLong(-c.late[0]))}}
+			"%d of the newest %d event times are later than the rows' arrival, by up to %s, and do not advance the watermark: check the producer's clock, the time zone and the column's unit", ahead, len(c.late), formatLongDuration(-c.late[0]))}}
 	}
 	if mid := c.late[len(c.late)/2]; mid > farPast+c.Expected {
 		return []Finding{{Kind: Time, Column: c.time, What: fmt.Sprintf(
-			"the newest rows came %s after their event times: this is normal for historical data; for live events, check the column's unit and the producer's clock", formatLong(mid))}}
+			"the newest rows came %s after their event times: this is normal for historical data; for live events, check the column's unit and the producer's clock", formatLongDuration(mid))}}
 	}
 	return nil
 }
 
 // timeZoneFindings reports event times that differ from their rows' arrival by a time-zone offset. It uses the rows with the
 // shortest delay, because in a live stream these arrive almost at once, whereas other rows may have waited.
-func (c *Census) timeZoneFindings() (Finding, bool) {
+func (c *PresenceCounts) timeZoneFindings() (Finding, bool) {
 	const soon = 3 * time.Minute
 	if c.Near == nil {
 		return Finding{}, false
@@ -256,8 +256,8 @@ func (c *Census) timeZoneFindings() (Finding, bool) {
 		"the newest event times lie %s %s their rows' arrival. Column %q names no time zone and is read as UTC: if it holds local times, set the zone, as in time: {column: %s, zone: %s}", strings.Replace(strings.TrimSuffix(by.String(), "0s"), "h0m", "h", 1), side, c.time, c.time, c.Near(-hours))}, true
 }
 
-// formatLong formats a duration, in years or days if it is long enough.
-func formatLong(d time.Duration) string {
+// formatLongDuration formats a duration, in years or days if it is long enough.
+func formatLongDuration(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
 	case d >= 2*365*day:

@@ -95,7 +95,7 @@ func TestExpectedWait(t *testing.T) {
 			for range 100 {
 				c.RecordArrivalDelay(wait + time.Second)
 			}
-			if got := c.timeFindings(); len(got) != want {
+			if got := c.eventTimeFindings(); len(got) != want {
 				t.Errorf("%v late, %v expected: %v", wait, expected, got)
 			}
 		}

@@ -17,7 +17,7 @@ type suspiciousTextCounts struct {
 	placeholders int
 }
 
-func (c *Census) countTexts(name string, column arrow.Array) {
+func (c *PresenceCounts) countSuspiciousTexts(name string, column arrow.Array) {
 	a, ok := column.(*array.String)
 	if !ok {
 		return
@@ -34,13 +34,13 @@ func (c *Census) countTexts(name string, column arrow.Array) {
 	}
 }
 
-// OtherType counts a record of a type that the job does not read.
-func (c *Census) OtherType() { c.others++ }
+// CountOtherRecordType counts a record of a type that the job does not read.
+func (c *PresenceCounts) CountOtherRecordType() { c.others++ }
 
 // HasTooLittleData reports whether c has too little for any finding.
-func (c *Census) HasTooLittleData() bool { return c.rows == 0 && c.others < minGoneRows }
+func (c *PresenceCounts) HasTooLittleData() bool { return c.rows == 0 && c.others < minGoneRows }
 
-func (c *Census) recordFindings() (out []Finding) {
+func (c *PresenceCounts) misreadRecordFindings() (out []Finding) {
 	if c.rows == 0 && c.others >= minGoneRows {
 		out = append(out, Finding{Kind: Column, What: fmt.Sprintf("the newest %d records all have other types than stream.kafka.message: did a producer rename the type?", c.others)})
 	}

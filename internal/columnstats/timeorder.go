@@ -19,7 +19,7 @@ const (
 
 // AddEventTimes adds the event times of consecutive rows of a partition, in Unix milliseconds. A row is late if it lies more
 // than Tolerated before two consecutive earlier rows. One time in the future therefore makes no other row late.
-func (c *Census) AddEventTimes(times []int64) {
+func (c *PresenceCounts) AddEventTimes(times []int64) {
 	c.order.rows += len(times)
 	if c.Tolerated == 0 || len(times) < 3 {
 		return
@@ -35,9 +35,9 @@ func (c *Census) AddEventTimes(times []int64) {
 }
 
 // disorderFindings reports rows that are far out of time order.
-func (c *Census) disorderFindings() (Finding, bool) {
+func (c *PresenceCounts) disorderFindings() (Finding, bool) {
 	o := &c.order
 	return Finding{Kind: Time, Column: c.time, What: fmt.Sprintf(
 		"%d of the newest %d rows are out of time order, by up to %s, so windows count too few rows: produce the rows in the order of column %q",
-		o.late, o.rows, formatLong(o.furthest), c.time)}, o.late >= max(minLateRows, o.rows/lateShare)
+		o.late, o.rows, formatLongDuration(o.furthest), c.time)}, o.late >= max(minLateRows, o.rows/lateShare)
 }

@@ -38,16 +38,16 @@ func TestRecordFindings(t *testing.T) {
 		c := New([]string{"a"}, "")
 		b := array.NewStringBuilder(memory.DefaultAllocator)
 		b.AppendValues(slices.Repeat([]string{text}, 30), nil)
-		c.countTexts("a", b.NewArray())
-		if found := c.recordFindings(); (len(found) == 0) != (want == "") || want != "" && !strings.Contains(found[0].What, want) {
+		c.countSuspiciousTexts("a", b.NewArray())
+		if found := c.misreadRecordFindings(); (len(found) == 0) != (want == "") || want != "" && !strings.Contains(found[0].What, want) {
 			t.Errorf("%s: %v", text, found)
 		}
 	}
 	c := New(nil, "")
 	for range minGoneRows {
-		c.OtherType()
+		c.CountOtherRecordType()
 	}
-	if c.HasTooLittleData() || len(c.recordFindings()) != 1 {
-		t.Errorf("only other types: %v", c.recordFindings())
+	if c.HasTooLittleData() || len(c.misreadRecordFindings()) != 1 {
+		t.Errorf("only other types: %v", c.misreadRecordFindings())
 	}
 }

@@ -82,7 +82,7 @@ func (b *Batcher) Send(ctx context.Context) error {
 	defer rec.Release()
 	key := fmt.Sprintf("%s/%d..%d", b.prefix, b.after, b.last)
 	if b.last == 0 {
-		key = source.FormatKey(b.prefix, 0)
+		key = source.FormatAppendKey(b.prefix, 0)
 	}
 	if _, err := b.to.topic.Append(ctx, 0, rec, key); err != nil {
 		return err

@@ -21,9 +21,9 @@ import (
 // TopicName names the dead-letter topic of a job. It has one partition.
 func TopicName(job string) string { return job + ".dead" }
 
-// ReplayTopic returns the name of the topic from which a job reads the dead letters that are sent back to training.
+// ReplayTopicName returns the name of the topic from which a job reads the dead letters that are sent back to training.
 // lineage distinguishes jobs that had the same name. The topic has one partition.
-func ReplayTopic(job, lineage string) string {
+func ReplayTopicName(job, lineage string) string {
 	return job + ".replay-" + lineage[:min(8, len(lineage))]
 }
 
@@ -72,9 +72,9 @@ func IsLetterSchema(s *arrow.Schema) bool {
 	return true
 }
 
-// CheckColumns returns tidemill.ErrInvalid if a job's topic has a column whose name is reserved for dead-letter topics.
+// CheckReservedColumns returns tidemill.ErrInvalid if a job's topic has a column whose name is reserved for dead-letter topics.
 // The error names the column.
-func CheckColumns(s *arrow.Schema) error {
+func CheckReservedColumns(s *arrow.Schema) error {
 	if IsLetterSchema(s) {
 		return nil
 	}
@@ -104,8 +104,8 @@ func Schema(topic, own *arrow.Schema) *arrow.Schema {
 		out = append(out, arrow.Field{Name: f.Name, Type: f.Type, Nullable: true})
 	}
 	for _, f := range own.Fields() {
-		if !isOurs(f.Name) {
-			f.Name = columnFor(topic, f)
+		if !isReservedColumn(f.Name) {
+			f.Name = storedColumnName(topic, f)
 			add(f)
 		}
 	}
@@ -115,15 +115,15 @@ func Schema(topic, own *arrow.Schema) *arrow.Schema {
 	return arrow.NewSchema(out, nil)
 }
 
-func isOurs(name string) bool {
+func isReservedColumn(name string) bool {
 	if !strings.HasPrefix(name, prefix) {
 		return false
 	}
 	return slices.ContainsFunc(fields, func(f arrow.Field) bool { return f.Name == name })
 }
 
-// columnFor returns the name of the dead-letter topic's column that stores column f of a row.
-func columnFor(topic *arrow.Schema, f arrow.Field) string {
+// storedColumnName returns the name of the dead-letter topic's column that stores column f of a row.
+func storedColumnName(topic *arrow.Schema, f arrow.Field) string {
 	if topic == nil {
 		return f.Name
 	}
@@ -140,10 +140,10 @@ func Row(topic *arrow.Schema, l Letter, row arrow.RecordBatch, mem memory.Alloca
 	var cols []arrow.Array
 	if row != nil {
 		for i, f := range row.Schema().Fields() {
-			if isOurs(f.Name) {
+			if isReservedColumn(f.Name) {
 				continue
 			}
-			names = append(names, arrow.Field{Name: columnFor(topic, f), Type: f.Type, Nullable: true})
+			names = append(names, arrow.Field{Name: storedColumnName(topic, f), Type: f.Type, Nullable: true})
 			cols = append(cols, row.Column(i))
 		}
 	}
@@ -172,8 +172,8 @@ func Row(topic *arrow.Schema, l Letter, row arrow.RecordBatch, mem memory.Alloca
 	return array.NewRecordBatch(arrow.NewSchema(append(names, fields...), nil), append(cols, ours.Columns()...), 1)
 }
 
-// Read returns one letter per row, or nil if the rows are not from a dead-letter topic. Text and bytes are copied.
-func Read(rows arrow.RecordBatch) ([]Letter, error) {
+// LettersFromRows returns one letter per row, or nil if the rows are not from a dead-letter topic. Text and bytes are copied.
+func LettersFromRows(rows arrow.RecordBatch) ([]Letter, error) {
 	if !IsLetterSchema(rows.Schema()) {
 		return nil, nil
 	}

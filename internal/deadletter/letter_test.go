@@ -57,13 +57,13 @@ func TestLetters(t *testing.T) {
 			rec = row(mem, text, "1.5", "a")
 		}
 		topic := Schema(nil, own)
-		if !IsLetterSchema(topic) || CheckColumns(topic) != nil || CheckColumns(own) != nil {
+		if !IsLetterSchema(topic) || CheckReservedColumns(topic) != nil || CheckReservedColumns(own) != nil {
 			rt.Fatal("a dead-letter topic is not known as one")
 		}
 		if rec != nil {
 			defer rec.Release()
 			wider := Schema(topic, rec.Schema())
-			if _, err := rows.Evolve(topic, wider); err != nil {
+			if _, err := rows.EvolveSchema(topic, wider); err != nil {
 				rt.Fatal(err)
 			}
 			topic = wider
@@ -75,14 +75,14 @@ func TestLetters(t *testing.T) {
 			rt.Fatal(err)
 		}
 		defer fit.Release()
-		got, err := Read(fit)
+		got, err := LettersFromRows(fit)
 		if err != nil || len(got) != 1 || !reflect.DeepEqual(got[0], l) {
 			rt.Fatalf("wrote %+v, read %+v %v", l, got, err)
 		}
 		for i, f := range topic.Fields() {
 			col := fit.Column(i)
 			want := rec != nil && (f.Name == "c" || f.Name == "x" && rec.Schema() == own || f.Name == "x:utf8" && rec.Schema() == text)
-			if !isOurs(f.Name) && col.IsValid(0) != want {
+			if !isReservedColumn(f.Name) && col.IsValid(0) != want {
 				rt.Fatalf("column %s is %s", f.Name, col.ValueStr(0))
 			}
 		}
@@ -101,23 +101,23 @@ func TestReadRefuses(t *testing.T) {
 	}
 	rec := b.NewRecordBatch()
 	defer rec.Release()
-	if _, err := Read(rec); !errors.Is(err, tidemill.ErrCorrupt) || !strings.Contains(err.Error(), "dead_lineage") {
+	if _, err := LettersFromRows(rec); !errors.Is(err, tidemill.ErrCorrupt) || !strings.Contains(err.Error(), "dead_lineage") {
 		t.Errorf("letters without content: %v", err)
 	}
 	plain := row(memory.DefaultAllocator, own, 1.0, "a")
 	defer plain.Release()
-	if got, err := Read(plain); got != nil || err != nil {
+	if got, err := LettersFromRows(plain); got != nil || err != nil {
 		t.Errorf("rows that are no letters: %v %v", got, err)
 	}
 	clash := arrow.NewSchema([]arrow.Field{{Name: "dead_offset", Type: arrow.BinaryTypes.String}}, nil)
-	if err := CheckColumns(clash); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), `"dead_offset"`) {
+	if err := CheckReservedColumns(clash); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), `"dead_offset"`) {
 		t.Errorf("a column that means something else: %v", err)
 	}
 }
 
 func TestTopicNames(t *testing.T) {
 	job := strings.Repeat("j", MaxJobLength)
-	for _, name := range []string{TopicName(job), ReplayTopic(job, "0123456789abcdef"), ReplayTopic("j", "")} {
+	for _, name := range []string{TopicName(job), ReplayTopicName(job, "0123456789abcdef"), ReplayTopicName("j", "")} {
 		if err := source.CheckName("topic", name); err != nil {
 			t.Error(err)
 		}

@@ -82,7 +82,7 @@ func (l Letter) Again(row arrow.RecordBatch) (Letter, error) {
 	if row == nil {
 		return l, nil
 	}
-	was, err := Read(row)
+	was, err := LettersFromRows(row)
 	if err == nil && len(was) == 1 {
 		l.Topic, l.Partition, l.Offset, l.Attempts = was[0].Topic, was[0].Partition, was[0].Offset, was[0].Attempts+1
 	}

@@ -121,13 +121,13 @@ func Join(parts []*Delta) (*Delta, error) {
 		}
 	}
 	for i := range out.Tables {
-		out.Tables[i].sort()
+		out.Tables[i].sortByID()
 	}
 	return out, nil
 }
 
-// sort puts the rows in the order of their ids.
-func (t *Table) sort() {
+// sortByID puts the rows in the order of their ids.
+func (t *Table) sortByID() {
 	slices.Sort(t.Gone)
 	if slices.IsSorted(t.IDs) {
 		return
@@ -183,7 +183,7 @@ func (t *Table) merge(next *Table) Table {
 	k, g := 0, 0
 	for i, id := range t.IDs {
 		for k < len(next.IDs) && next.IDs[k] < id {
-			k = out.add(next, k)
+			k = out.appendRowFrom(next, k)
 		}
 		for g < len(next.Gone) && next.Gone[g] < id {
 			g++
@@ -191,16 +191,16 @@ func (t *Table) merge(next *Table) Table {
 		if k < len(next.IDs) && next.IDs[k] == id || g < len(next.Gone) && next.Gone[g] == id {
 			continue
 		}
-		out.add(t, i)
+		out.appendRowFrom(t, i)
 	}
 	for k < len(next.IDs) {
-		k = out.add(next, k)
+		k = out.appendRowFrom(next, k)
 	}
 	out.Gone = Hidden(t.Gone, next.IDs, next.Gone)
 	return out
 }
 
-func (t *Table) add(from *Table, row int) int {
+func (t *Table) appendRowFrom(from *Table, row int) int {
 	t.IDs = append(t.IDs, from.IDs[row])
 	t.Weights = append(t.Weights, from.Weights[row*t.Dim:(row+1)*t.Dim]...)
 	return row + 1

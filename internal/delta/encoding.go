@@ -86,7 +86,7 @@ func Decode(b []byte) (*Delta, error) {
 	if err := json.Unmarshal(b[4:4+n], &h); err != nil {
 		return bad("its header: %v", err)
 	}
-	r := reader{left: b[4+n:]}
+	r := arrayDecoder{left: b[4+n:]}
 	d := &Delta{Metadata: h.Metadata, Tables: make([]Table, len(h.Tables)), Blocks: make([]Block, len(h.Blocks))}
 	for i, t := range h.Tables {
 		if t.Dim < 1 || t.Dim > maxDim {
@@ -108,13 +108,13 @@ func Decode(b []byte) (*Delta, error) {
 // maxDim bounds the width of rows, so that sizes do not overflow.
 const maxDim = 1 << 20
 
-// reader decodes consecutive arrays from a buffer. It never allocates more than the remaining bytes can fill.
-type reader struct {
+// arrayDecoder decodes consecutive arrays from a buffer. It never allocates more than the remaining bytes can fill.
+type arrayDecoder struct {
 	left  []byte
 	short bool
 }
 
-func (r *reader) take(n, size int) []byte {
+func (r *arrayDecoder) take(n, size int) []byte {
 	if r.short || n < 0 || n > len(r.left)/size {
 		r.short = true
 		return nil
@@ -124,7 +124,7 @@ func (r *reader) take(n, size int) []byte {
 	return b
 }
 
-func (r *reader) ids(n int) []uint64 {
+func (r *arrayDecoder) ids(n int) []uint64 {
 	b := r.take(n, 8)
 	if len(b) == 0 {
 		return nil
@@ -136,7 +136,7 @@ func (r *reader) ids(n int) []uint64 {
 	return out
 }
 
-func (r *reader) floats(n, dim int) []float32 {
+func (r *arrayDecoder) floats(n, dim int) []float32 {
 	b := r.take(n, 4*dim)
 	if len(b) == 0 {
 		return nil

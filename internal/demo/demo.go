@@ -106,11 +106,11 @@ type Result struct {
 	RPC            string          `json:"rpc"`
 
 	// Served holds each row's prediction and the version that made it. The version is 0 if the row got no prediction.
-	Served []ServedRow `json:"-"`
+	Served []ServedPrediction `json:"-"`
 }
 
-// ServedRow is serving's answer to one row.
-type ServedRow struct {
+// ServedPrediction is serving's answer to one row.
+type ServedPrediction struct {
 	Version    int64
 	Cut        string // offsets that live updates had reached, as in oipclient.Answer
 	Prediction float32
@@ -124,8 +124,8 @@ type demoRun struct {
 
 	mu       sync.Mutex
 	appended []appendTime // times of the appends, in ascending order of offset
-	live     []liveEvent
-	served   []ServedRow
+	live     []servingStartEvent
+	served   []ServedPrediction
 	labels   []float64
 	answers  [][]float32 // served prediction of each row; nil if no version answered
 	newest   [][]float32 // the newest version's prediction of each row; nil if there was no version
@@ -140,7 +140,7 @@ type appendTime struct {
 	at   time.Time
 }
 
-type liveEvent struct {
+type servingStartEvent struct {
 	version int64
 	cut     int64
 	at      time.Time
@@ -150,7 +150,7 @@ type liveEvent struct {
 func Run(ctx context.Context, cfg Config) (*Result, error) {
 	in := cfg.Stream
 	if in == nil {
-		of, free, err := cfg.Workload.stream()
+		of, free, err := cfg.Workload.openRowsAndJob()
 		if err != nil {
 			return nil, err
 		}
@@ -171,7 +171,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 	n, err := node.New(node.Config{
 		DataDir: cfg.DataDir, Gossip: "-", Stream: "-", Slots: 2, Logger: cfg.Logger, ServePoll: 100 * time.Millisecond,
 		Judge:   judge.Events{Decided: cfg.Decided},
-		Serving: serving.Events{OnLive: r.onLive, OnLearned: r.onLive},
+		Serving: serving.Events{OnLive: r.onServingStart, OnLearned: r.onServingStart},
 	})
 	if err != nil {
 		return nil, err
@@ -218,7 +218,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 		}()
 		defer func() { stopWatch(); <-watched }()
 		each := chunkContext{n: n, topic: topic, client: oipclient.New(conn), columns: requestColumns(m, in.Schema), labels: in.Labels, start: start}
-		each.newest = newNewest(n.Bucket(), r.model, m.Memory)
+		each.newest = newUngatedPredictor(n.Bucket(), r.model, m.Memory)
 		fctx, unfollow := context.WithCancel(gctx)
 		followed := make(chan error, 1)
 		go func() { followed <- each.newest.followVersions(fctx) }()
@@ -272,10 +272,10 @@ func withJobService(ctx context.Context, n *node.Node, f func(*jobs.Service) err
 	}
 }
 
-func (r *demoRun) onLive(_ string, version int64, cut tidemill.Cut, at time.Time) {
+func (r *demoRun) onServingStart(_ string, version int64, cut tidemill.Cut, at time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.live = append(r.live, liveEvent{version, cut.Rows(), at})
+	r.live = append(r.live, servingStartEvent{version, cut.Rows(), at})
 }
 
 // chunkContext holds the objects that replay needs for every chunk of rows.
@@ -299,7 +299,7 @@ func (r *demoRun) predictThenAppend(ctx context.Context, e *chunkContext, rec ar
 	if err != nil {
 		return err
 	}
-	served := make([]ServedRow, rec.NumRows())
+	served := make([]ServedPrediction, rec.NumRows())
 	answers, newest := make([][]float32, len(served)), make([][]float32, len(served))
 	var failed error
 	requested := e.n.Serving().Live(r.model) > 0
@@ -313,7 +313,7 @@ func (r *demoRun) predictThenAppend(ctx context.Context, e *chunkContext, rec ar
 		} else {
 			for i := range served {
 				answers[i] = a.Predictions[i*a.Outputs : (i+1)*a.Outputs]
-				served[i] = ServedRow{a.Version, a.Cut, answers[i][0]}
+				served[i] = ServedPrediction{a.Version, a.Cut, answers[i][0]}
 			}
 		}
 	}
@@ -381,7 +381,7 @@ func (r *demoRun) reportProgress(ctx context.Context, n *node.Node, start time.T
 		Requests: r.requests, Failed: r.failed,
 	}
 	if k := len(r.live); k > 0 {
-		p.Freshest = r.freshness(r.live[k-1])
+		p.Freshest = r.freshnessSeconds(r.live[k-1])
 	}
 	r.mu.Unlock()
 	r.cfg.Progress(p)
@@ -427,9 +427,9 @@ func (r *demoRun) awaitLastChampion(ctx context.Context, n *node.Node) error {
 	}
 }
 
-// freshness returns the seconds from the append of a version's newest event until the version served. The caller holds
+// freshnessSeconds returns the seconds from the append of a version's newest event until the version served. The caller holds
 // r.mu.
-func (r *demoRun) freshness(e liveEvent) float64 {
+func (r *demoRun) freshnessSeconds(e servingStartEvent) float64 {
 	i, _ := slices.BinarySearchFunc(r.appended, e.cut, func(s appendTime, cut int64) int {
 		if s.next < cut {
 			return -1
@@ -476,7 +476,7 @@ func (r *demoRun) result(ctx context.Context, n *node.Node, start time.Time) (*R
 	wentLive := map[int64]float64{}
 	for _, e := range r.live {
 		if _, known := wentLive[e.version]; !known { // later events of the same version are live updates
-			wentLive[e.version] = r.freshness(e)
+			wentLive[e.version] = r.freshnessSeconds(e)
 		}
 	}
 	for _, v := range versions {

@@ -13,33 +13,33 @@ func TestDecide(t *testing.T) {
 	const mb = 1 << 20
 	for _, c := range []struct {
 		name string
-		s    State
+		s    DiskMeasurement
 		want Plan
 	}{
-		{"much room", State{Limit: 1000 * mb, Stored: 10 * mb, Reserved: 16 * mb, Free: 9000 * mb, Total: 10000 * mb}, Plan{Bound: 1000 * mb}},
-		{"a smaller disk than the limit", State{Limit: 8000 * mb, Stored: 10 * mb, Reserved: 16 * mb, Free: 50 * mb, Total: 60 * mb}, Plan{Bound: 48 * mb}},
-		{"a large disk that others have nearly filled", State{Limit: 8000 * mb, Stored: 10 * mb, Free: 5990 * mb, Total: 500_000 * mb}, Plan{Bound: 3000 * mb}},
-		{"the same, when rows have come", State{Limit: 8000 * mb, Stored: 2000 * mb, Free: 4000 * mb, Total: 500_000 * mb}, Plan{Bound: 3000 * mb}},
-		{"the same, with hardly anything left", State{Limit: 8000 * mb, Free: 600 * mb, Total: 500_000 * mb}, Plan{Bound: 88 * mb}},
-		{"no disk to ask", State{Limit: 100 * mb, Stored: 10 * mb, Free: 0}, Plan{Bound: 100 * mb}},
+		{"much room", DiskMeasurement{Limit: 1000 * mb, Stored: 10 * mb, Reserved: 16 * mb, Free: 9000 * mb, Total: 10000 * mb}, Plan{Bound: 1000 * mb}},
+		{"a smaller disk than the limit", DiskMeasurement{Limit: 8000 * mb, Stored: 10 * mb, Reserved: 16 * mb, Free: 50 * mb, Total: 60 * mb}, Plan{Bound: 48 * mb}},
+		{"a large disk that others have nearly filled", DiskMeasurement{Limit: 8000 * mb, Stored: 10 * mb, Free: 5990 * mb, Total: 500_000 * mb}, Plan{Bound: 3000 * mb}},
+		{"the same, when rows have come", DiskMeasurement{Limit: 8000 * mb, Stored: 2000 * mb, Free: 4000 * mb, Total: 500_000 * mb}, Plan{Bound: 3000 * mb}},
+		{"the same, with hardly anything left", DiskMeasurement{Limit: 8000 * mb, Free: 600 * mb, Total: 500_000 * mb}, Plan{Bound: 88 * mb}},
+		{"no disk to ask", DiskMeasurement{Limit: 100 * mb, Stored: 10 * mb, Free: 0}, Plan{Bound: 100 * mb}},
 	} {
 		if got := PlanRetention(c.s); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
 		}
 	}
-	if p := PlanRetention(State{Limit: 100 * mb, Stored: 85 * mb, Reserved: 90 * mb}); p.Level != Tight || p.Drop < 14*mb || p.Drop > 16*mb {
+	if p := PlanRetention(DiskMeasurement{Limit: 100 * mb, Stored: 85 * mb, Reserved: 90 * mb}); p.Level != Tight || p.Drop < 14*mb || p.Drop > 16*mb {
 		t.Errorf("above the first mark: %+v", p)
 	}
-	if p := PlanRetention(State{Limit: 100 * mb, Stored: 99 * mb, Reserved: 100 * mb}); p.Level != Full {
+	if p := PlanRetention(DiskMeasurement{Limit: 100 * mb, Stored: 99 * mb, Reserved: 100 * mb}); p.Level != Full {
 		t.Errorf("above the second mark: %+v", p)
 	}
-	if p := PlanRetention(State{Limit: 100 * mb, Stored: 60 * mb, Reserved: 96 * mb}); p.Settle != 18*mb {
+	if p := PlanRetention(DiskMeasurement{Limit: 100 * mb, Stored: 60 * mb, Reserved: 96 * mb}); p.Settle != 18*mb {
 		t.Errorf("a partition may need what another one has reserved: %+v", p)
 	}
-	if p := PlanRetention(State{Limit: 200 * mb, Stored: 60 * mb, Reserved: 70 * mb, Free: -10 * mb, Total: 100 * mb}); p.Bound != 30*mb || p.Drop < 35*mb {
+	if p := PlanRetention(DiskMeasurement{Limit: 200 * mb, Stored: 60 * mb, Reserved: 70 * mb, Free: -10 * mb, Total: 100 * mb}); p.Bound != 30*mb || p.Drop < 35*mb {
 		t.Errorf("more in use than there is: %+v", p)
 	}
-	if p := PlanRetention(State{Limit: 20 * mb, Stored: 50 * mb, Reserved: 64 * mb}); p.Level != Full || p.Settle != 44*mb || p.Drop < 35*mb {
+	if p := PlanRetention(DiskMeasurement{Limit: 20 * mb, Stored: 50 * mb, Reserved: 64 * mb}); p.Level != Full || p.Settle != 44*mb || p.Drop < 35*mb {
 		t.Errorf("a smaller limit than what is stored: %+v", p)
 	}
 }
@@ -47,7 +47,7 @@ func TestDecide(t *testing.T) {
 // On any disk, the limit for topics leaves the spare space that snapshots and records need.
 func TestBoundLeavesRoom(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := State{
+		s := DiskMeasurement{
 			Limit: rapid.Int64Range(1, 1<<40).Draw(t, "limit"), Stored: rapid.Int64Range(0, 1<<40).Draw(t, "stored"),
 			Free: rapid.Int64Range(0, 1<<40).Draw(t, "free"),
 		}
@@ -69,7 +69,7 @@ func TestBoundLeavesRoom(t *testing.T) {
 
 func TestReserve(t *testing.T) {
 	dir := t.TempDir()
-	r := NewReserve(dir, 0)
+	r := NewEmergencyReserve(dir, 0)
 	free, total, ok := Disk(dir)
 	if !ok || free < 4*r.size(total) {
 		t.Skip("the disk is not known, or nearly full")
@@ -115,7 +115,7 @@ func TestQuota(t *testing.T) {
 	if real, _, _ := Disk(dir); all < real/2 {
 		t.Errorf("without a quota %d are free of %d", all, real)
 	}
-	if CheckQuota(1<<20) == nil || CheckQuota(0) != nil {
+	if CheckMinimumQuota(1<<20) == nil || CheckMinimumQuota(0) != nil {
 		t.Error("a megabyte is too little, and 0 is the whole disk")
 	}
 }
@@ -125,17 +125,17 @@ func TestCrowds(t *testing.T) {
 	const gb = 1 << 30
 	for _, c := range []struct {
 		name  string
-		s     State
+		s     DiskMeasurement
 		level Level
 		want  bool
 	}{
-		{"topics that take all that is free", State{Limit: 100 * gb, Stored: 80 * gb, Free: 10 * gb, Total: 100 * gb}, Roomy, false},
-		{"a job that is behind", State{Limit: 100 * gb, Stored: 80 * gb, Free: 10 * gb, Total: 100 * gb}, Full, false},
-		{"versions that leave topics little", State{Limit: 100 * gb, Stored: 20 * gb, Free: 10 * gb, Total: 100 * gb}, Full, true},
-		{"versions that leave topics enough", State{Limit: 100 * gb, Stored: 20 * gb, Free: 10 * gb, Total: 100 * gb}, Roomy, false},
-		{"a store on a disk of its own", State{Free: 50 * gb, Total: 100 * gb}, Roomy, false},
-		{"one that fills", State{Free: 12 * gb, Total: 100 * gb}, Roomy, true},
-		{"no disk to ask", State{}, Roomy, false},
+		{"topics that take all that is free", DiskMeasurement{Limit: 100 * gb, Stored: 80 * gb, Free: 10 * gb, Total: 100 * gb}, Roomy, false},
+		{"a job that is behind", DiskMeasurement{Limit: 100 * gb, Stored: 80 * gb, Free: 10 * gb, Total: 100 * gb}, Full, false},
+		{"versions that leave topics little", DiskMeasurement{Limit: 100 * gb, Stored: 20 * gb, Free: 10 * gb, Total: 100 * gb}, Full, true},
+		{"versions that leave topics enough", DiskMeasurement{Limit: 100 * gb, Stored: 20 * gb, Free: 10 * gb, Total: 100 * gb}, Roomy, false},
+		{"a store on a disk of its own", DiskMeasurement{Free: 50 * gb, Total: 100 * gb}, Roomy, false},
+		{"one that fills", DiskMeasurement{Free: 12 * gb, Total: 100 * gb}, Roomy, true},
+		{"no disk to ask", DiskMeasurement{}, Roomy, false},
 	} {
 		if got := c.s.MustDeleteVersions(c.level); got != c.want {
 			t.Errorf("%s: %v", c.name, got)

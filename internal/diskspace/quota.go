@@ -28,8 +28,8 @@ type Quota struct {
 // NewQuota returns a quota of limit bytes for a data directory; 0 means the whole disk. It does no I/O.
 func NewQuota(dir string, limit int64) *Quota { return &Quota{dir: dir, limit: limit} }
 
-// CheckQuota rejects a quota that is too small for a node.
-func CheckQuota(limit int64) error {
+// CheckMinimumQuota rejects a quota that is too small for a node.
+func CheckMinimumQuota(limit int64) error {
 	if limit != 0 && limit < LeastQuota {
 		return tidemill.Invalid("a disk quota of %d bytes is too small", "allow at least 32MiB", limit)
 	}

@@ -100,7 +100,7 @@ func (s *blockStats) typicalDeviation(h *shareStats) float64 {
 // add adds a row. At the end of a block it returns the strongest change with its evidence, and otherwise nil.
 func (s *blockStats) add(v columnValue) *shareChange {
 	if s.shares == nil {
-		s.addSample(v)
+		s.addInitialValue(v)
 		return nil
 	}
 	s.countRow(v)
@@ -112,8 +112,8 @@ func (s *blockStats) add(v columnValue) *shareChange {
 	return c
 }
 
-// addSample stores one of the initial values, and derives the bins once there are enough.
-func (s *blockStats) addSample(v columnValue) {
+// addInitialValue stores one of the initial values, and derives the bins once there are enough.
+func (s *blockStats) addInitialValue(v columnValue) {
 	if s.sampleTexts == nil {
 		s.sampleTexts = map[uint64]string{}
 	}
@@ -350,9 +350,9 @@ func (s *blockStats) explanationRank(k int) int {
 	return 0
 }
 
-// relearn starts to learn the column from scratch after an alarm. It makes the next alarm harder to raise, because a
+// resetAfterAlarm starts to learn the column from scratch after an alarm. It makes the next alarm harder to raise, because a
 // column that has changed once may change back.
-func (s *blockStats) relearn() {
+func (s *blockStats) resetAfterAlarm() {
 	s.shares, s.caution = nil, min(cautionFactor*s.caution, maxCaution)
 	s.learned = make([]initialValue, 0, s.learn*s.block)
 }

@@ -5,9 +5,9 @@ import (
 	"strconv"
 )
 
-// Distribution compares a column's values before a drift alarm with its values in the block of rows that raised the
+// DistributionChange compares a column's values before a drift alarm with its values in the block of rows that raised the
 // alarm.
-type Distribution struct {
+type DistributionChange struct {
 	Column string   // name of the column; "" if the distribution is that of the loss
 	Bins   []string // names of the bins: ranges of numbers, frequent values, or "(missing)"
 	// Reference and Recent are the shares of rows in each bin. Each list sums to 1.
@@ -17,7 +17,7 @@ type Distribution struct {
 
 // distribution returns a column's distribution before the change c and in the block that showed it. It must be called
 // before the alarm resets the monitor.
-func (m *columnMonitor) distribution(column string, c *shareChange) *Distribution {
+func (m *columnMonitor) distribution(column string, c *shareChange) *DistributionChange {
 	reference := m.quiet.shares // Use the copy from before the change, because the current moving averages have already moved towards it.
 	if len(reference) != len(c.counts) {
 		reference = m.shares
@@ -28,7 +28,7 @@ func (m *columnMonitor) distribution(column string, c *shareChange) *Distributio
 		return root * root, c.counts[k] / float64(m.block)
 	}
 	const negligible = 0.0005
-	d, total := &Distribution{Column: column, RecentRows: m.block}, 0.0
+	d, total := &DistributionChange{Column: column, RecentRows: m.block}, 0.0
 	add := func(name string, was, now float64) {
 		if was+now > negligible {
 			d.Bins, d.Reference, d.Recent, total = append(d.Bins, name), append(d.Reference, was), append(d.Recent, now), total+was
@@ -53,17 +53,17 @@ func (m *columnMonitor) distribution(column string, c *shareChange) *Distributio
 		for k, edge := range m.edges { // each bin edge has two fractions: the values below it, and the values equal to it
 			wasBelow, nowBelow := shares(bins + 2*k)
 			wasEqual, nowEqual := shares(bins + 2*k + 1)
-			name := edgeText(edge)
+			name := formatBinEdge(edge)
 			switch {
 			case wasBelow+nowBelow <= negligible:
 			case k == 0:
 				name = "≤ " + name
 			default:
-				name = edgeText(m.edges[k-1]) + " to " + name
+				name = formatBinEdge(m.edges[k-1]) + " to " + name
 			}
 			add(name+unit, wasBelow+wasEqual, nowBelow+nowEqual)
 		}
-		addShare("> "+edgeText(m.edges[len(m.edges)-1])+unit, firstWord-1)
+		addShare("> "+formatBinEdge(m.edges[len(m.edges)-1])+unit, firstWord-1)
 	}
 	addShare("(missing)", missing)
 	for k := range d.Reference {
@@ -72,8 +72,8 @@ func (m *columnMonitor) distribution(column string, c *shareChange) *Distributio
 	return d
 }
 
-// edgeText formats the edge of a bin with three significant digits, or as a whole number if it has more digits before the point.
-func edgeText(x float64) string {
+// formatBinEdge formats the edge of a bin with three significant digits, or as a whole number if it has more digits before the point.
+func formatBinEdge(x float64) string {
 	if math.Abs(x) >= 100 && math.Abs(x) < 1e12 {
 		return strconv.FormatFloat(x, 'f', 0, 64)
 	}

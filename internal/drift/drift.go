@@ -44,7 +44,7 @@ type Alarm struct {
 	What   string // description for the user, in one sentence
 	Row    int64  // number of rows that had been added when the alarm was raised
 
-	Distribution *Distribution // the reference and recent distributions of the changed values
+	Distribution *DistributionChange // the reference and recent distributions of the changed values
 }
 
 // Watch detects drift in a model's columns, its label and its loss. It is not safe for concurrent use.
@@ -64,12 +64,12 @@ func New(columns []string, label string, partitions int) *Watch {
 	if partitions > 1 {
 		learn = learnParts
 	}
-	w := &Watch{columns: slices.Clone(columns), loss: newMonitor(slowRows, learnBlocks, partitions, slowVar)}
+	w := &Watch{columns: slices.Clone(columns), loss: newColumnMonitor(slowRows, learnBlocks, partitions, slowVar)}
 	for range columns {
-		w.series = append(w.series, newMonitor(columnRows, learn, partitions, columnVar))
+		w.series = append(w.series, newColumnMonitor(columnRows, learn, partitions, columnVar))
 	}
 	if label != "" {
-		w.columns, w.series = append(w.columns, label), append(w.series, newMonitor(slowRows, learnBlocks, partitions, slowVar))
+		w.columns, w.series = append(w.columns, label), append(w.series, newColumnMonitor(slowRows, learnBlocks, partitions, slowVar))
 	}
 	return w
 }
@@ -83,7 +83,7 @@ func (w *Watch) Add(batch arrow.RecordBatch, losses []float32) []Alarm {
 			return
 		}
 		if column == "" && !c.rose { // a falling loss raises no alarm, because training is meant to lower it
-			s.relearn()
+			s.resetAfterAlarm()
 			return
 		}
 		d := s.distribution(column, c)
@@ -167,15 +167,15 @@ func valueReader(col arrow.Array) func(row int) columnValue {
 		if t == "" {
 			return columnValue{missing: true}
 		}
-		if isDate(t) { // dates always change too, so they are treated like timestamps
+		if startsWithDate(t) { // dates always change too, so they are treated like timestamps
 			return columnValue{}
 		}
 		return columnValue{x: float64(normalizedLength(t)), word: xxh3.HashString(t), text: t}
 	}
 }
 
-// isDate reports whether a text begins with a date such as 2026-01-31.
-func isDate(text string) bool {
+// startsWithDate reports whether a text begins with a date such as 2026-01-31.
+func startsWithDate(text string) bool {
 	if len(text) < len(time.DateOnly) || text[4] != '-' || text[7] != '-' {
 		return false
 	}

@@ -41,9 +41,9 @@ type preAlarmStats struct {
 	recurs  bool    // true if the change had ended, and the last block showed it again
 }
 
-// newMonitor returns a monitor for a topic with the given number of partitions. Partitions are read in turn, and a change
+// newColumnMonitor returns a monitor for a topic with the given number of partitions. Partitions are read in turn, and a change
 // may affect only one of them. A column then counts as recovered only after learnParts input blocks of normal rows.
-func newMonitor(block, learn, partitions int, priorVariance float64) *columnMonitor {
+func newColumnMonitor(block, learn, partitions int, priorVariance float64) *columnMonitor {
 	m := &columnMonitor{blockStats: blockStats{block: block, learn: learn, priorVariance: priorVariance, caution: 1}, recovery: recoveryBlocks}
 	if partitions > 1 {
 		m.recovery = learnParts * columnRows / block
@@ -57,21 +57,21 @@ func (m *columnMonitor) add(v columnValue) *shareChange {
 	for i, r := range m.references {
 		if r.addAndCheckRecovery(v, m.recovery) {
 			m.blockStats, m.references = r.blockStats, slices.Delete(m.references, i, len(m.references))
-			m.keepQuiet()
+			m.savePreAlarmStats()
 			return nil
 		}
 	}
 	learning := m.shares == nil
 	c := m.blockStats.add(v)
 	if learning && m.shares != nil || c != nil && c.evidence < quietEvidence {
-		m.keepQuiet()
+		m.savePreAlarmStats()
 	}
 	return c
 }
 
-// keepQuiet saves the column's statistics in m.quiet, as the last state without a sign of drift. It must be called
+// savePreAlarmStats saves the column's statistics in m.quiet, as the last state without a sign of drift. It must be called
 // between two blocks.
-func (m *columnMonitor) keepQuiet() {
+func (m *columnMonitor) savePreAlarmStats() {
 	m.postponed = false
 	shares := append(m.quiet.shares[:0], m.shares...)
 	m.quiet = m.blockStats
@@ -86,7 +86,7 @@ func (m *columnMonitor) handleChange(c *shareChange) bool {
 		m.postponed = true
 		return false
 	}
-	defer m.relearn()
+	defer m.resetAfterAlarm()
 	r := &preAlarmStats{blockStats: m.quiet, share: c.share}
 	r.moved = math.Abs(stabilizeVariance(c.now, m.block) - r.shares[c.share].mean)
 	// A column with few values, such as a night-time flag, may leave its range or stay constant as part of a seasonal

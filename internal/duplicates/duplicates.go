@@ -32,7 +32,7 @@ const (
 func Check(ctx context.Context, topic source.Topic, info source.Info) (string, error) {
 	most := min(copiesRows, copiesCells/max(1, info.Schema.NumFields()))
 	share := min(1, float64(most)/float64(max(1, info.Next.Rows()-info.First.Rows())))
-	c := newCopies(info.Schema)
+	c := newRowHashes(info.Schema)
 	for p, next := range info.Next {
 		rng := tidemill.Range{First: next - int64(share*float64(next-info.First[p])), Next: next}
 		for b, err := range source.Scan(ctx, topic, p, rng, math.MaxInt) {
@@ -45,7 +45,7 @@ func Check(ctx context.Context, topic source.Topic, info source.Info) (string, e
 			c.add(b.Rows)
 		}
 	}
-	return c.warning(), nil
+	return c.duplicateWarning(), nil
 }
 
 // rowHashes holds the hashes of the sampled rows and of their cells.
@@ -55,7 +55,7 @@ type rowHashes struct {
 	rows   []uint64   // hash of each row, which is the sum of its cell hashes
 }
 
-func newCopies(schema *arrow.Schema) *rowHashes {
+func newRowHashes(schema *arrow.Schema) *rowHashes {
 	return &rowHashes{schema: schema, cells: make([][]uint64, schema.NumFields())}
 }
 
@@ -84,7 +84,7 @@ func (c *rowHashes) add(rec arrow.RecordBatch) {
 	c.rows = append(c.rows, sums...)
 }
 
-func (c *rowHashes) warning() string {
+func (c *rowHashes) duplicateWarning() string {
 	first, pairs := make(map[uint64]int, len(c.rows)), map[[2]uint64]bool{}
 	inOrder := 0 // number of duplicates that follow the same row as their original did; each original counts once
 	for i, h := range c.rows {
@@ -100,7 +100,7 @@ func (c *rowHashes) warning() string {
 	if n < max(leastCopies, len(c.rows)/copiesShare) || 4*len(first) < len(c.rows) {
 		return ""
 	}
-	id := c.idColumn(len(first), n)
+	id := c.likelyIDColumn(len(first), n)
 	if id == "" && 3*inOrder < n {
 		return ""
 	}
@@ -112,8 +112,8 @@ func (c *rowHashes) warning() string {
 		"that it has learned, and its loss looks too low. %s", n, len(c.rows), remedy)
 }
 
-// idColumn returns a column whose values repeat almost only in copies, or "". It prefers texts and integers to times and measurements.
-func (c *rowHashes) idColumn(distinct, copies int) (name string) {
+// likelyIDColumn returns a column whose values repeat almost only in copies, or "". It prefers texts and integers to times and measurements.
+func (c *rowHashes) likelyIDColumn(distinct, copies int) (name string) {
 	for k, cells := range c.cells {
 		if 20*(distinct-len(slices.Compact(slices.Sorted(slices.Values(cells))))) > copies {
 			continue

@@ -44,9 +44,9 @@ func TestCopies(t *testing.T) {
 				b.Field(k).(*array.Int64Builder).Append(v)
 			}
 		}
-		found := newCopies(b.Schema())
+		found := newRowHashes(b.Schema())
 		found.add(b.NewRecordBatch())
-		if got := found.warning(); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		if got := found.duplicateWarning(); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}

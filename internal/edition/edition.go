@@ -80,7 +80,7 @@ const (
 	RankingKeys  Capability = 3 // columns[].recent, and a feature's ids, length and multi_hot.attend
 	KafkaKeys    Capability = 3 // Protobuf records, stream.kafka.updates and deletes, and further column types
 	ImportFacts  Capability = 3 // tidemill.ImportSpec
-	RecordedSums Capability = 3 // workers round windowed sums for the jobs that jobrecord.WholeSums selects
+	RecordedSums Capability = 3 // workers round windowed sums for the jobs that jobrecord.RoundsWindowedSums selects
 	PipeEditions Capability = 3 // pipe records that name an edition (format 2)
 )
 

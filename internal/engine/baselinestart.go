@@ -44,8 +44,8 @@ type BaselineStartModel struct {
 	centred bool
 }
 
-// NewStarting wraps m, which was compiled for s.
-func NewStarting(m Model, s *tidemill.Spec) *BaselineStartModel {
+// NewBaselineStartModel wraps m, which was compiled for s.
+func NewBaselineStartModel(m Model, s *tidemill.Spec) *BaselineStartModel {
 	ability, _ := CapabilitiesOf(s.Engine)
 	x := &BaselineStartModel{Model: m, loss: Loss(s), delta: s.Architecture.HuberDelta, centred: s.Architecture.Loss == LossHuber && !ability.Deltas}
 	if x.delta == 0 {
@@ -81,7 +81,7 @@ func (m *BaselineStartModel) Close() error {
 
 // NewStepper implements Model.
 func (m *BaselineStartModel) NewStepper() Stepper {
-	return &startingStepper{Stepper: m.Model.NewStepper(), m: m}
+	return &baselineStartStepper{Stepper: m.Model.NewStepper(), m: m}
 }
 
 // isRegression reports whether the model has a regression loss, in which case its labels are standardized.
@@ -115,7 +115,7 @@ func (m *BaselineStartModel) baselineScores(dst, bias []float32, st *Start) []fl
 	return dst
 }
 
-type startingStepper struct {
+type baselineStartStepper struct {
 	Stepper
 	m *BaselineStartModel
 
@@ -127,8 +127,8 @@ type startingStepper struct {
 }
 
 // Predict implements Stepper.
-func (s *startingStepper) Predict(dst []float32, in *Inputs, look []Lookup, p *Params) {
-	s.Stepper.Predict(dst, in, look, s.withBaseline(in, p))
+func (s *baselineStartStepper) Predict(dst []float32, in *Inputs, look []Lookup, p *Params) {
+	s.Stepper.Predict(dst, in, look, s.paramsWithBaselineBias(in, p))
 	if s.m.isRegression() {
 		unit := s.labelScale(&in.Start)
 		for i, z := range dst {
@@ -138,25 +138,25 @@ func (s *startingStepper) Predict(dst []float32, in *Inputs, look []Lookup, p *P
 }
 
 // Evaluate implements Stepper.
-func (s *startingStepper) Evaluate(in *Inputs, look []Lookup, p *Params) *Result {
+func (s *baselineStartStepper) Evaluate(in *Inputs, look []Lookup, p *Params) *Result {
 	return s.compute(in, look, p, s.Stepper.Evaluate, false)
 }
 
 // Step implements Stepper.
-func (s *startingStepper) Step(in *Inputs, look []Lookup, p *Params) *Result {
+func (s *baselineStartStepper) Step(in *Inputs, look []Lookup, p *Params) *Result {
 	return s.compute(in, look, p, s.Stepper.Step, true)
 }
 
 // labelScale returns the scale by which regression labels are divided for the inner model.
-func (s *startingStepper) labelScale(st *Start) float64 {
+func (s *baselineStartStepper) labelScale(st *Start) float64 {
 	if d := st.labelStdDev(); d > 0 && !s.m.centred {
 		return d
 	}
 	return 1
 }
 
-// withBaseline returns the parameters with the baseline added to the bias.
-func (s *startingStepper) withBaseline(in *Inputs, p *Params) *Params {
+// paramsWithBaselineBias returns the parameters with the baseline added to the bias.
+func (s *baselineStartStepper) paramsWithBaselineBias(in *Inputs, p *Params) *Params {
 	if s.m.isRegression() || in.Start.Added || in.Start.Rows == 0 {
 		return p
 	}
@@ -166,7 +166,7 @@ func (s *startingStepper) withBaseline(in *Inputs, p *Params) *Params {
 	return &s.params
 }
 
-func (s *startingStepper) compute(in *Inputs, look []Lookup, p *Params, inner func(*Inputs, []Lookup, *Params) *Result, learn bool) *Result {
+func (s *baselineStartStepper) compute(in *Inputs, look []Lookup, p *Params, inner func(*Inputs, []Lookup, *Params) *Result, learn bool) *Result {
 	st := &in.Start
 	if !s.m.isRegression() {
 		if learn && len(in.Weights) > 0 {
@@ -174,7 +174,7 @@ func (s *startingStepper) compute(in *Inputs, look []Lookup, p *Params, inner fu
 			in = &s.in
 			s.setExampleWeights(in, 1)
 		}
-		return inner(in, look, s.withBaseline(in, p))
+		return inner(in, look, s.paramsWithBaselineBias(in, p))
 	}
 	mean, unit, share := st.Mean, s.labelScale(st), 1.0
 	if learn {
@@ -184,7 +184,7 @@ func (s *startingStepper) compute(in *Inputs, look []Lookup, p *Params, inner fu
 		}
 		// Scale the gradients by the standard deviation that includes this batch's labels. That bounds the steps caused
 		// by the first labels and by rare large ones.
-		if now := s.deviationWith(in, mean); now > 0 && !s.m.centred {
+		if now := s.labelStdDevWithBatch(in, mean); now > 0 && !s.m.centred {
 			if st.labelStdDev() == 0 {
 				unit = now
 			}
@@ -229,7 +229,7 @@ func huber(r, delta float64) float64 {
 
 // setExampleWeights sets the batch's example weights, which multiply the gradients. It divides them by the mean weight so far, so
 // that their unit does not matter, and multiplies them by the factor share.
-func (s *startingStepper) setExampleWeights(in *Inputs, share float64) {
+func (s *baselineStartStepper) setExampleWeights(in *Inputs, share float64) {
 	if len(in.Weights) == 0 && share == 1 {
 		return
 	}
@@ -247,9 +247,9 @@ func (s *startingStepper) setExampleWeights(in *Inputs, share float64) {
 	in.Weights = s.weights
 }
 
-// deviationWith returns the standard deviation of the earlier labels and the batch's labels combined. mean is the mean
+// labelStdDevWithBatch returns the standard deviation of the earlier labels and the batch's labels combined. mean is the mean
 // of the earlier labels.
-func (s *startingStepper) deviationWith(in *Inputs, mean float64) float64 {
+func (s *baselineStartStepper) labelStdDevWithBatch(in *Inputs, mean float64) float64 {
 	var weight, sum, squares float64
 	for i, y := range in.Labels {
 		w := 1.0

@@ -7,10 +7,10 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// ClipNorm scales down all gradients of r so that their combined Euclidean norm is at most limit (Pascanu, Mikolov,
+// ClipGradientNorm scales down all gradients of r so that their combined Euclidean norm is at most limit (Pascanu, Mikolov,
 // Bengio, ICML 2013). A limit of 0 disables clipping. The result does not depend on the order of a table's rows, which
 // varies with the sharding.
-func ClipNorm(r *Result, limit float64) {
+func ClipGradientNorm(r *Result, limit float64) {
 	if limit <= 0 {
 		return
 	}

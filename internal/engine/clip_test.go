@@ -26,9 +26,9 @@ func TestClipNorm(t *testing.T) {
 			}
 			return math.Sqrt(sum)
 		}
-		ClipNorm(r, 0)
+		ClipGradientNorm(r, 0)
 		before := norm(was)
-		ClipNorm(r, limit)
+		ClipGradientNorm(r, limit)
 		var now []float32
 		for _, g := range append(r.RowGrads, r.DenseGrads...) {
 			now = append(now, g...)
@@ -80,6 +80,6 @@ func BenchmarkClipNorm(b *testing.B) {
 		r.DenseGrads[0][i] = 1 / float32(i+1)
 	}
 	for b.Loop() {
-		ClipNorm(r, 1e6)
+		ClipGradientNorm(r, 1e6)
 	}
 }

@@ -13,7 +13,7 @@ import (
 // and holds its counts as of its time. A gradient has the same layout. Readers fade a row to the present, so that a row
 // changes only when it is counted. A row whose first count has faded away is removed.
 //
-// A table of such rows has no fallback row. If it is full, an id without a row reads as NoRoom.
+// A table of such rows has no fallback row. If it is full, an id without a row reads as WriteTableFullRow.
 type DecayingCountRule struct{}
 
 const (
@@ -47,24 +47,24 @@ func DecayFactor(ticks int64) float64 {
 	return tickFactors[ticks%TicksPerHalving] * math.Float64frombits(uint64(1023-ticks/TicksPerHalving)<<52)
 }
 
-// TickOf returns the time of a row or a gradient.
-func TickOf(row []float32) int64 { return int64(row[0])<<lowerBits + int64(row[1]) }
+// DecayTickOf returns the time of a row or a gradient.
+func DecayTickOf(row []float32) int64 { return int64(row[0])<<lowerBits + int64(row[1]) }
 
-// SetTick sets the time of a row or a gradient.
-func SetTick(row []float32, tick int64) {
+// SetDecayTick sets the time of a row or a gradient.
+func SetDecayTick(row []float32, tick int64) {
 	row[0], row[1] = float32(tick>>lowerBits), float32(tick&(1<<lowerBits-1))
 }
 
-// DecayedCountAt returns the first count of a row, faded to the given time. It is negative for a row that reads as NoRoom.
+// DecayedCountAt returns the first count of a row, faded to the given time. It is negative for a row that reads as WriteTableFullRow.
 func DecayedCountAt(row []float32, tick int64) float64 {
 	if row[FadingHead] < 0 {
 		return -1
 	}
-	return (float64(row[FadingHead]) + float64(row[2])) * DecayFactor(tick-TickOf(row))
+	return (float64(row[FadingHead]) + float64(row[2])) * DecayFactor(tick-DecayTickOf(row))
 }
 
-// NoRoom writes the values that a full table returns for an id without a row.
-func NoRoom(dst []float32) {
+// WriteTableFullRow writes the values that a full table returns for an id without a row.
+func WriteTableFullRow(dst []float32) {
 	clear(dst)
 	dst[FadingHead] = -1
 }
@@ -77,7 +77,7 @@ func (DecayingCountRule) Init(_, _ []float32) {}
 
 // Apply implements optim.Rule. A gradient that is older than the row is added in full.
 func (DecayingCountRule) Apply(w, _, g []float32, _ float32) {
-	was, now := TickOf(w), TickOf(g)
+	was, now := DecayTickOf(w), DecayTickOf(g)
 	factor := DecayFactor(now - was)
 	first := float64((float64(w[FadingHead])+float64(w[2]))*factor) + float64(g[FadingHead]) // the conversion prevents a fused multiply-add
 	w[FadingHead] = float32(first)
@@ -85,5 +85,5 @@ func (DecayingCountRule) Apply(w, _, g []float32, _ float32) {
 	for i := FadingHead + 1; i < len(w); i++ {
 		w[i] = float32(float64(w[i])*factor) + g[i]
 	}
-	SetTick(w, max(was, now))
+	SetDecayTick(w, max(was, now))
 }

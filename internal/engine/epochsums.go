@@ -32,19 +32,19 @@ func updatedSinceEpoch(row, stamp float32) bool {
 	return row != 0 && (int32(row)-int32(stamp))&(stamps-1) < mostStale
 }
 
-// DatedDim returns the length of a row that has dim sums.
-func DatedDim(dim int) int { return 2*dim + 1 }
+// EpochSumRowLen returns the length of a row that has dim sums.
+func EpochSumRowLen(dim int) int { return 2*dim + 1 }
 
 // Apply implements optim.Rule. The gradient of a batch from an earlier epoch is treated as part of the row's current
 // epoch.
 func (r EpochSumRule) Apply(w, state, g []float32, scale float32) {
 	dim := len(w) / 2
-	enterEpoch(w, g[2*dim])
+	saveSumsOnNewEpoch(w, g[2*dim])
 	r.Tally.Apply(w[:dim], state, g[:dim], scale)
 }
 
-// enterEpoch saves the sums of a dated row if a gradient with the given stamp is its first of that epoch.
-func enterEpoch(row []float32, stamp float32) {
+// saveSumsOnNewEpoch saves the sums of a dated row if a gradient with the given stamp is its first of that epoch.
+func saveSumsOnNewEpoch(row []float32, stamp float32) {
 	dim := len(row) / 2
 	if stamp != 0 && !updatedSinceEpoch(row[2*dim], stamp) {
 		for i, x := range row[:dim] { // rows are too short for copy to pay
@@ -62,7 +62,7 @@ func ApplyRows(r optim.Rule, rows, grads []*float32, length int, scale float32) 
 		return
 	}
 	for i, row := range rows {
-		enterEpoch(kernel.SliceAt(row, length), kernel.SliceAt(grads[i], length)[length-1])
+		saveSumsOnNewEpoch(kernel.SliceAt(row, length), kernel.SliceAt(grads[i], length)[length-1])
 	}
 	optim.ApplyRows(dated.Tally, rows, grads, length/2, scale)
 }

@@ -12,7 +12,7 @@ import (
 func TestDated(t *testing.T) {
 	rule := EpochSumRule{optim.Tally{Size: 2, Memory: 1000}}
 	for _, first := range []int64{0, stamps - 3, stamps - mostStale/2, 1<<24 - 2, 1<<40 - 1} {
-		row := make([]float32, DatedDim(2))
+		row := make([]float32, EpochSumRowLen(2))
 		push := func(epoch int64) { rule.Apply(row, nil, []float32{1, 2, 0, 0, EpochStamp(first + epoch)}, 1) }
 		sees := func(epoch int64, n float32) {
 			t.Helper()

@@ -2,7 +2,7 @@
 //
 // Errors wrap one of the kinds of package tidemill, which appends the kind's name to the message, as in
 // "cancel the job first: conflict". Programs get the kind separately, as a status code or a JSON field. For a reader the name
-// only hides the remedy, so [WithoutKind] removes it where a message leaves the process.
+// only hides the remedy, so [StripErrorKinds] removes it where a message leaves the process.
 package errtext
 
 import (
@@ -30,11 +30,11 @@ var (
 	quoted = regexp.MustCompile(`"[^"]*"`)
 )
 
-// WithoutKind returns an error message without the names of the kinds of error that were appended to its parts.
+// StripErrorKinds returns an error message without the names of the kinds of error that were appended to its parts.
 //
 // A kind stays if the message would otherwise not say what is wrong. For example, `topic "t": not found` becomes
 // `topic "t" was not found`.
-func WithoutKind(message string) string {
+func StripErrorKinds(message string) string {
 	done := ""
 	for {
 		m := kindName.FindStringSubmatchIndex(message)

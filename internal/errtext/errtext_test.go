@@ -30,9 +30,9 @@ func TestWithoutKind(t *testing.T) {
 		"a.csv:3: invalid character":       "a.csv:3: invalid character",
 		`the value "a: full" is no number`: `the value "a: full" is no number`,
 	} {
-		if got := WithoutKind(message); got != want {
+		if got := StripErrorKinds(message); got != want {
 			t.Errorf("%q becomes %q, want %q", message, got, want)
-		} else if again := WithoutKind(got); again != got {
+		} else if again := StripErrorKinds(got); again != got {
 			t.Errorf("%q changes again, to %q", got, again)
 		}
 	}

@@ -12,7 +12,7 @@ const tiny = 2.220446049250313e-16
 
 func logLoss(p float64) float64 { return metric.LogLoss(min(p, 1-tiny), tiny) }
 
-func (s *PredictionSet) twoClasses(r *Result) {
+func (s *PredictionSet) computeBinaryMetrics(r *Result) {
 	var loss, brier, total float64
 	var of [2]float64
 	var positives int64
@@ -51,7 +51,7 @@ func (s *PredictionSet) twoClasses(r *Result) {
 	r.Precision, r.Recall, r.F1 = classMetrics(confusion, 1)
 	order := s.rowsByProbability(0)
 	r.AUC, r.AveragePrecision = s.aucAndAvgPrecision(order, 0, 1)
-	r.Thresholds = s.thresholds(order, of[1], total)
+	r.Thresholds = s.metricsAtThresholds(order, of[1], total)
 	for b := range bins {
 		if weighed[b] == 0 {
 			continue
@@ -72,7 +72,7 @@ func (s *PredictionSet) computeRankingMetrics(r *Result) {
 	r.AUC, r.AveragePrecision = s.aucAndAvgPrecision(s.rowsByProbability(0), 0, 1)
 }
 
-func (s *PredictionSet) severalClasses(r *Result) {
+func (s *PredictionSet) computeMulticlassMetrics(r *Result) {
 	var loss, total, right float64
 	of := make([]float64, s.outputs)
 	rows := make([]int64, s.outputs)
@@ -170,8 +170,8 @@ func (s *PredictionSet) aucAndAvgPrecision(order []int32, output int, class floa
 	return auc, precision
 }
 
-// thresholds returns the precision, recall and flagged share at the thresholds 0.1, 0.2, … 0.9.
-func (s *PredictionSet) thresholds(order []int32, positive, total float64) []ThresholdMetrics {
+// metricsAtThresholds returns the precision, recall and flagged share at the thresholds 0.1, 0.2, … 0.9.
+func (s *PredictionSet) metricsAtThresholds(order []int32, positive, total float64) []ThresholdMetrics {
 	var out []ThresholdMetrics
 	var hits, reach float64
 	i := 0

@@ -8,12 +8,12 @@ import (
 
 // A ForecastTrack holds the newest forecasts of one series, for a chart.
 type ForecastTrack struct {
-	Name   string       `json:"name"` // the values of the series' key; empty if the job has one series
-	Points []TrackPoint `json:"points"`
+	Name   string               `json:"name"` // the values of the series' key; empty if the job has one series
+	Points []ForecastTrackPoint `json:"points"`
 }
 
-// A TrackPoint is one row of a ForecastTrack.
-type TrackPoint struct {
+// A ForecastTrackPoint is one row of a ForecastTrack.
+type ForecastTrackPoint struct {
 	Time     int64   `json:"time"` // local time, as Unix milliseconds of a clock in UTC
 	Actual   float64 `json:"actual"`
 	Forecast float64 `json:"forecast"`
@@ -35,7 +35,7 @@ type ForecastTracks struct {
 }
 
 // Add adds a row of the series with the given key. name is called for a series' first row.
-func (t *ForecastTracks) Add(key uint64, name func() string, p TrackPoint) {
+func (t *ForecastTracks) Add(key uint64, name func() string, p ForecastTrackPoint) {
 	at, ok := t.index[key]
 	if !ok {
 		if len(t.all) == MaxTracks {
@@ -61,7 +61,7 @@ func (t *ForecastTracks) Add(key uint64, name func() string, p TrackPoint) {
 func (t *ForecastTracks) Result() []ForecastTrack {
 	for i := range t.all {
 		points := t.all[i].Points
-		slices.SortStableFunc(points, func(a, b TrackPoint) int { return cmp.Compare(a.Time, b.Time) })
+		slices.SortStableFunc(points, func(a, b ForecastTrackPoint) int { return cmp.Compare(a.Time, b.Time) })
 		t.all[i].Points = points[max(0, len(points)-min(mostPerTrack, trackPoints/len(t.all))):]
 	}
 	return t.all

@@ -21,8 +21,8 @@ func New(label tidemill.LabelSpec) *PredictionSet {
 	return &PredictionSet{label: label, outputs: max(1, len(label.Classes))}
 }
 
-// NewScores returns a PredictionSet for a binary label and scores that only rank the rows. Its Result has no loss and no calibration.
-func NewScores(label tidemill.LabelSpec) *PredictionSet {
+// NewRankingScoreSet returns a PredictionSet for a binary label and scores that only rank the rows. Its Result has no loss and no calibration.
+func NewRankingScoreSet(label tidemill.LabelSpec) *PredictionSet {
 	return &PredictionSet{label: label, outputs: 1, scores: true}
 }
 
@@ -120,7 +120,7 @@ type Result struct {
 	MeanError    *float64 `json:"mean_error,omitempty"` // mean of prediction minus label; positive if predictions are too high
 	ConstantRMSE *float64 `json:"constant_rmse,omitempty"`
 	// Quantiles is set by the caller, for a model that has them.
-	Quantiles *Quantiles `json:"quantiles,omitempty"`
+	Quantiles *QuantileMetrics `json:"quantiles,omitempty"`
 }
 
 // A ThresholdMetrics holds the metrics when rows with a probability of at least At are predicted as positive.
@@ -163,9 +163,9 @@ func (s *PredictionSet) Result() Result {
 	case s.label.Type == tidemill.Regression:
 		s.computeRegressionMetrics(&r)
 	case s.outputs > 1:
-		s.severalClasses(&r)
+		s.computeMulticlassMetrics(&r)
 	default:
-		s.twoClasses(&r)
+		s.computeBinaryMetrics(&r)
 	}
 	return r
 }

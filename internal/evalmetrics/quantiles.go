@@ -6,15 +6,15 @@ import (
 	"slices"
 )
 
-// DefaultLevels returns the levels of the quantiles that bound the intervals of 80 and 95 %.
-func DefaultLevels() []float64 { return []float64{0.025, 0.1, 0.9, 0.975} }
+// DefaultQuantileLevels returns the levels of the quantiles that bound the intervals of 80 and 95 %.
+func DefaultQuantileLevels() []float64 { return []float64{0.025, 0.1, 0.9, 0.975} }
 
-// Quantiles holds the quality of a regression's quantiles on some rows.
-type Quantiles struct {
-	Rows      int64      `json:"rows"`    // number of rows that had quantiles
-	Pinball   float64    `json:"pinball"` // mean pinball loss over the levels, in the label's unit
-	Levels    []Level    `json:"levels"`
-	Intervals []Interval `json:"intervals,omitempty"` // one for each pair of levels that add up to 1, the narrowest first
+// QuantileMetrics holds the quality of a regression's quantiles on some rows.
+type QuantileMetrics struct {
+	Rows      int64             `json:"rows"`    // number of rows that had quantiles
+	Pinball   float64           `json:"pinball"` // mean pinball loss over the levels, in the label's unit
+	Levels    []Level           `json:"levels"`
+	Intervals []IntervalMetrics `json:"intervals,omitempty"` // one for each pair of levels that add up to 1, the narrowest first
 }
 
 // Level describes one quantile.
@@ -23,15 +23,15 @@ type Level struct {
 	Below float64 `json:"below"` // share of the labels that were at most the quantile
 }
 
-// Interval describes the range between two quantiles.
-type Interval struct {
+// IntervalMetrics describes the range between two quantiles.
+type IntervalMetrics struct {
 	Share    float64 `json:"share"`    // share of the labels that the interval is meant to hold
 	Coverage float64 `json:"coverage"` // share of the labels that it held
 	Width    float64 `json:"width"`    // mean width, in the label's unit
 }
 
-// A QuantileSheet sums the quality of quantiles. Its memory does not grow with the rows.
-type QuantileSheet struct {
+// A QuantileAccumulator sums the quality of quantiles. Its memory does not grow with the rows.
+type QuantileAccumulator struct {
 	levels []float64
 	rows   int64
 	weight float64
@@ -40,14 +40,14 @@ type QuantileSheet struct {
 	under, upTo, sums []float64
 }
 
-// NewQuantileSheet returns an empty sheet for quantiles at the given levels.
-func NewQuantileSheet(levels []float64) *QuantileSheet {
+// NewQuantileAccumulator returns an empty sheet for quantiles at the given levels.
+func NewQuantileAccumulator(levels []float64) *QuantileAccumulator {
 	n := len(levels)
-	return &QuantileSheet{levels: levels, under: make([]float64, n), upTo: make([]float64, n), sums: make([]float64, n)}
+	return &QuantileAccumulator{levels: levels, under: make([]float64, n), upTo: make([]float64, n), sums: make([]float64, n)}
 }
 
 // Add adds a row with one quantile per level. It ignores a row whose quantiles are NaN.
-func (s *QuantileSheet) Add(label, weight float64, quantiles []float64) {
+func (s *QuantileAccumulator) Add(label, weight float64, quantiles []float64) {
 	if math.IsNaN(quantiles[0]) {
 		return
 	}
@@ -66,19 +66,19 @@ func (s *QuantileSheet) Add(label, weight float64, quantiles []float64) {
 }
 
 // Result returns the means, or nil if no row had quantiles. s may be nil.
-func (s *QuantileSheet) Result() *Quantiles {
+func (s *QuantileAccumulator) Result() *QuantileMetrics {
 	if s == nil || s.weight == 0 {
 		return nil
 	}
-	out := &Quantiles{Rows: s.rows, Pinball: s.loss / s.weight / float64(len(s.levels))}
+	out := &QuantileMetrics{Rows: s.rows, Pinball: s.loss / s.weight / float64(len(s.levels))}
 	for low, level := range s.levels {
 		out.Levels = append(out.Levels, Level{level, s.upTo[low] / s.weight})
 		high := slices.IndexFunc(s.levels, func(other float64) bool { return other > level && math.Abs(level+other-1) < 1e-9 })
 		if high >= 0 {
 			share := math.Round(1e9*(1-2*level)) / 1e9
-			out.Intervals = append(out.Intervals, Interval{share, (s.upTo[high] - s.under[low]) / s.weight, (s.sums[high] - s.sums[low]) / s.weight})
+			out.Intervals = append(out.Intervals, IntervalMetrics{share, (s.upTo[high] - s.under[low]) / s.weight, (s.sums[high] - s.sums[low]) / s.weight})
 		}
 	}
-	slices.SortFunc(out.Intervals, func(a, b Interval) int { return cmp.Compare(a.Share, b.Share) })
+	slices.SortFunc(out.Intervals, func(a, b IntervalMetrics) int { return cmp.Compare(a.Share, b.Share) })
 	return out
 }

@@ -19,8 +19,8 @@ type RankMetrics struct {
 	MRR      float64 `json:"mrr"` // mean reciprocal rank of a group's first row with a label above 0
 }
 
-// Ranking holds the RankMetrics of a model, and those of ranking by popularity.
-type Ranking struct {
+// RankingComparison holds the RankMetrics of a model, and those of ranking by popularity.
+type RankingComparison struct {
 	RankMetrics
 	Groups int64 `json:"groups"` // number of groups with at least two rows, and a label above 0; the others are left out
 	// Popular ranks a row by the sum of its item's labels in the other groups. Item is the column of the items. Both are
@@ -29,22 +29,22 @@ type Ranking struct {
 	Item    string       `json:"item,omitempty"`
 }
 
-// Ranking measures the order of the rows of s that have the same value. items may be nil. The result is nil for a multiclass
+// MeasureRanking measures the order of the rows of s that have the same value. items may be nil. The result is nil for a multiclass
 // label, if a label is negative, or if no group can be measured.
-func (g *Grouping) Ranking(s *PredictionSet, items *Grouping) *Ranking {
+func (g *Grouping) MeasureRanking(s *PredictionSet, items *Grouping) *RankingComparison {
 	if s.outputs > 1 || s.label.Type == tidemill.Multiclass || slices.ContainsFunc(s.labels, func(y float64) bool { return y < 0 }) {
 		return nil
 	}
-	groups := slices.DeleteFunc(g.members(), func(rows []int) bool {
+	groups := slices.DeleteFunc(g.rowsByValue(), func(rows []int) bool {
 		return len(rows) < 2 || !slices.ContainsFunc(rows, func(i int) bool { return s.labels[i] > 0 })
 	})
 	if len(groups) == 0 {
 		return nil
 	}
 
-	out := &Ranking{Groups: int64(len(groups))}
+	out := &RankingComparison{Groups: int64(len(groups))}
 	for _, rows := range groups {
-		out.add(s.labels, rows, func(i int) float64 { return float64(s.predictions[i]) }, len(groups))
+		out.addGroupToMeans(s.labels, rows, func(i int) float64 { return float64(s.predictions[i]) }, len(groups))
 	}
 	if items == nil {
 		return out
@@ -60,13 +60,13 @@ func (g *Grouping) Ranking(s *PredictionSet, items *Grouping) *Ranking {
 		for _, i := range rows {
 			own[items.rows[i]] += s.labels[i]
 		}
-		out.Popular.add(s.labels, rows, func(i int) float64 { return totals[items.rows[i]] - own[items.rows[i]] }, len(groups))
+		out.Popular.addGroupToMeans(s.labels, rows, func(i int) float64 { return totals[items.rows[i]] - own[items.rows[i]] }, len(groups))
 	}
 	return out
 }
 
-// add adds the metrics of one of n groups to their means. It reorders rows.
-func (m *RankMetrics) add(labels []float64, rows []int, score func(row int) float64, n int) {
+// addGroupToMeans adds the metrics of one of n groups to their means. It reorders rows.
+func (m *RankMetrics) addGroupToMeans(labels []float64, rows []int, score func(row int) float64, n int) {
 	bestAll, bestTop, _ := rankedGain(labels, rows, func(i int) float64 { return labels[i] })
 	all, top, reciprocal := rankedGain(labels, rows, score)
 	m.NDCG += all / bestAll / float64(n)
@@ -102,9 +102,9 @@ func rankedGain(labels []float64, rows []int, score func(row int) float64) (all,
 	return all, top, reciprocal
 }
 
-// Variety returns the number of distinct values of items, or 0 if the rows of each of g's groups all have the same one.
-func (g *Grouping) Variety(items *Grouping) int {
-	for _, rows := range g.members() {
+// CountDistinctItems returns the number of distinct values of items, or 0 if the rows of each of g's groups all have the same one.
+func (g *Grouping) CountDistinctItems(items *Grouping) int {
+	for _, rows := range g.rowsByValue() {
 		if slices.ContainsFunc(rows, func(i int) bool { return items.rows[i] != items.rows[rows[0]] }) {
 			return len(items.values)
 		}

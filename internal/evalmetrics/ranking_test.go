@@ -28,14 +28,14 @@ func TestRanking(t *testing.T) {
 		}
 	}
 
-	got, second := users.Ranking(s, &items), 1/math.Log2(3)
+	got, second := users.MeasureRanking(s, &items), 1/math.Log2(3)
 	if ndcg := (second + (1+second)/2) / 2; got.Groups != 2 || math.Abs(got.NDCG-ndcg) > 1e-12 || got.NDCGAt10 != got.NDCG || got.MRR != (0.5+0.75)/2 {
 		t.Errorf("%+v, want an NDCG of %v", got, ndcg)
 	}
 	if *got.Popular != (RankMetrics{1, 1, 1}) {
 		t.Errorf("the most popular item is always the relevant one: %+v", got.Popular)
 	}
-	if users.Variety(&items) != 3 || users.Variety(&users) != 0 {
-		t.Errorf("the varieties are %d and %d", users.Variety(&items), users.Variety(&users))
+	if users.CountDistinctItems(&items) != 3 || users.CountDistinctItems(&users) != 0 {
+		t.Errorf("the varieties are %d and %d", users.CountDistinctItems(&items), users.CountDistinctItems(&users))
 	}
 }

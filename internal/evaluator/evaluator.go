@@ -27,10 +27,10 @@ import (
 type Options struct {
 	Label      string // name of the label column; "" means the job's label column
 	By         string // column whose values group the rows; "" means no grouping
-	Bins       int    // number of bins for a By column of numbers or times; see evalmetrics.Grouping.Groups
+	Bins       int    // number of bins for a By column of numbers or times; see evalmetrics.Grouping.MetricsByGroup
 	Goals      []evalmetrics.MetricGoal
 	Importance bool
-	Quantiles  []float64 // levels of the quantiles to measure; nil means evalmetrics.DefaultLevels, if the model has quantiles
+	Quantiles  []float64 // levels of the quantiles to measure; nil means evalmetrics.DefaultQuantileLevels, if the model has quantiles
 	All        bool      // if set, rows of the job's topic that the version was trained on are counted too
 }
 
@@ -46,11 +46,11 @@ type Evaluation struct {
 	LowThresholds []evalmetrics.ThresholdMetrics `json:"low_thresholds,omitempty"`
 	Curve         evalmetrics.ThresholdCurve     `json:"curve,omitempty"`
 	Choices       []evalmetrics.ThresholdChoice  `json:"chosen_thresholds,omitempty"`
-	Diagnostics   evalmetrics.Diagnostics        `json:"-"` // data for the charts of multiclass and regression models
+	Diagnostics   evalmetrics.ChartData          `json:"-"` // data for the charts of multiclass and regression models
 
 	// Budgets and Reasons are set for a model without a label. Reasons counts the alerts at the job's own budget.
-	Budgets []BudgetAlerts         `json:"budgets,omitempty"`
-	Reasons []progress.ReasonCount `json:"reasons,omitempty"`
+	Budgets []BudgetAlerts              `json:"budgets,omitempty"`
+	Reasons []progress.AlertReasonCount `json:"reasons,omitempty"`
 
 	// Unlabelled counts the rows with a missing or unknown label. Like the skipped and the refused rows, they are not
 	// in Result.
@@ -61,12 +61,12 @@ type Evaluation struct {
 	Stale int64  `json:"stale,omitempty"`
 	Where string `json:"where,omitempty"` // the job's where condition
 
-	By     string              `json:"by,omitempty"`
-	Slices []evalmetrics.Group `json:"slices,omitempty"`
+	By     string                     `json:"by,omitempty"`
+	Slices []evalmetrics.GroupMetrics `json:"slices,omitempty"`
 	evalmetrics.GroupAUC
-	Ranking    *evalmetrics.Ranking    `json:"ranking,omitempty"` // set if the values of By are not binned
-	Importance *attribution.Importance `json:"importance,omitempty"`
-	Notes      []string                `json:"notes,omitempty"`
+	Ranking    *evalmetrics.RankingComparison `json:"ranking,omitempty"` // set if the values of By are not binned
+	Importance *attribution.Importance        `json:"importance,omitempty"`
+	Notes      []string                       `json:"notes,omitempty"`
 }
 
 // Remarks returns a sentence for each kind of row that was left out, followed by the notes. count formats a number of
@@ -115,19 +115,19 @@ type Evaluator struct {
 	computed  *expr.ColumnEvaluator
 	grouping  evalmetrics.Grouping
 	byTime    bool
-	items     []itemColumn
+	items     []rankedItemCandidate
 	inputs    []string
 	sample    *attribution.Sample
-	clock     *feature.Clock // reads event times; set only if rows may be from the version's training period
+	clock     *feature.EventTimeReader // reads event times; set only if rows may be from the version's training period
 	forecasts forecastCollector
 	alerts    alertCounter
 	old       int64 // number of rows from the period that the version was trained on
 }
 
-// OnTopic evaluates the version on a topic. In the job's own topic it uses only the rows that the version was not
+// EvaluateTopic evaluates the version on a topic. In the job's own topic it uses only the rows that the version was not
 // trained on, unless All is set.
-func (e *Evaluator) OnTopic(ctx context.Context, name string) (*Evaluation, error) {
-	l, err := e.OpenLog(ctx, name)
+func (e *Evaluator) EvaluateTopic(ctx context.Context, name string) (*Evaluation, error) {
+	l, err := e.OpenTopic(ctx, name)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, tidemill.Invalid("there is no file and no topic %q", "name one with labelled rows", name)
 	}
@@ -137,12 +137,12 @@ func (e *Evaluator) OnTopic(ctx context.Context, name string) (*Evaluation, erro
 	defer l.Topic.Close()
 	e.lenient = true
 	if name != e.Spec.Stream.Topic {
-		return e.OnTable(ctx, e.Table(l))
+		return e.EvaluateTable(ctx, e.Table(l))
 	}
-	from := l.Clamp(e.Version.Cut.OfTopic(name, name, e.Version.Origins))
+	from := l.ClampCut(e.Version.Cut.OfTopic(name, name, e.Version.Origins))
 	switch trained := from.Rows() - l.Info.First.Rows(); {
 	case e.All && trained > 0 && !e.Spec.HasLabel():
-		e.note("the rows that the version was trained on are scored without their own counts")
+		e.addNote("the rows that the version was trained on are scored without their own counts")
 		return e.run(ctx, func(f Visitor) error {
 			e.alerts.counted = true
 			if err := e.ReplayTopic(ctx, l, 0, l.Info.First, from, f); err != nil || from.Rows() >= l.Info.Next.Rows() {
@@ -153,10 +153,10 @@ func (e *Evaluator) OnTopic(ctx context.Context, name string) (*Evaluation, erro
 		})
 	case e.All && trained > 0 && e.Spec.Stream.Kafka != nil && !slices.Contains([]string{"", tidemill.KafkaArrow}, e.Spec.Stream.Kafka.Format):
 		// This note gives no row count, because a Kafka offset need not hold a row.
-		e.note("the rows include those that the version was trained on, so the metrics overstate its quality")
+		e.addNote("the rows include those that the version was trained on, so the metrics overstate its quality")
 		from = l.Info.First
 	case e.All && trained > 0:
-		e.note("the rows include %d that the version was trained on, so the metrics overstate its quality", trained)
+		e.addNote("the rows include %d that the version was trained on, so the metrics overstate its quality", trained)
 		from = l.Info.First
 	case !e.All && from.Rows() >= l.Info.Next.Rows():
 		return nil, tidemill.Invalid("version %d of %s has learned all rows of topic %s", "wait for new ones, or include the learned rows with --all", e.Version.Number, e.Version.Model, name)
@@ -164,15 +164,15 @@ func (e *Evaluator) OnTopic(ctx context.Context, name string) (*Evaluation, erro
 	return e.run(ctx, func(f Visitor) error { return e.ReplayTopic(ctx, l, 0, from, l.Info.Next, f) })
 }
 
-// OnTable evaluates the version on the rows of a table.
-func (e *Evaluator) OnTable(ctx context.Context, t Table) (*Evaluation, error) {
+// EvaluateTable evaluates the version on the rows of a table.
+func (e *Evaluator) EvaluateTable(ctx context.Context, t Table) (*Evaluation, error) {
 	e.resolveColumnNames(t.Schema)
 	if e.Label != "" && e.Spec.HasLabel() { // the job's condition and windows may read the label
-		t = t.Alias(e.Label, e.Spec.Label.Column)
+		t = t.WithColumnAlias(e.Label, e.Spec.Label.Column)
 	}
 	if e.Spec.Time.Column != "" && e.Version.Watermark > 0 && !e.Constant && feature.ExtendSchema(e.Spec, t.Schema).HasField(e.Spec.Time.Column) &&
 		!slices.ContainsFunc(timeColumns(e.Spec), func(name string) bool { return !t.Schema.HasField(name) }) {
-		e.clock = feature.NewClock(e.Spec, t.Schema)
+		e.clock = feature.NewEventTimeReader(e.Spec, t.Schema)
 	}
 	return e.run(ctx, func(f Visitor) error { return e.Rows(ctx, t, f) })
 }
@@ -181,7 +181,7 @@ func (e *Evaluator) run(ctx context.Context, replay func(Visitor) error) (*Evalu
 	label := e.Spec.Label
 	if !e.Spec.HasLabel() {
 		label = tidemill.LabelSpec{Column: e.Label, Type: tidemill.Binary}
-		if err := e.beginAlerts(); err != nil {
+		if err := e.beginAnomalyEvaluation(); err != nil {
 			return nil, err
 		}
 	}
@@ -191,12 +191,12 @@ func (e *Evaluator) run(ctx context.Context, replay func(Visitor) error) (*Evalu
 	if e.Importance && e.Constant {
 		return nil, tidemill.Invalid("model %s has no column importance, because the constant baseline answers in its place", "name a version, as in "+e.Version.Model+"@7, which `tidemill versions` lists", e.Version.Model)
 	}
-	if err := e.beginForecasts(); err != nil {
+	if err := e.chooseForecastQuantiles(); err != nil {
 		return nil, err
 	}
 	e.sheet = evalmetrics.New(label)
 	if !e.Spec.HasLabel() {
-		e.sheet = evalmetrics.NewScores(label)
+		e.sheet = evalmetrics.NewRankingScoreSet(label)
 	}
 	e.out = Evaluation{Model: e.Version.Model, Label: label.Column, Positive: evalmetrics.Positive(label), Where: e.Spec.Where, By: e.By}
 	if !e.Constant {
@@ -207,7 +207,7 @@ func (e *Evaluator) run(ctx context.Context, replay func(Visitor) error) (*Evalu
 			e.sample.Release()
 		}
 	}()
-	if err := replay(func(batch arrow.RecordBatch) error { return e.add(ctx, batch) }); err != nil {
+	if err := replay(func(batch arrow.RecordBatch) error { return e.scoreBatch(ctx, batch) }); err != nil {
 		return nil, err
 	}
 	return e.finish(ctx)
@@ -254,20 +254,20 @@ func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
 		return tidemill.Invalid("the rows have no column %q, which the model predicts", "name the label's column with --label", s.Label.Column)
 	}
 	if e.By != "" && !schema.HasField(e.By) {
-		e.computed = computed.NewMaker()
+		e.computed = computed.NewEvaluator()
 		if !all.HasField(e.By) {
 			return tidemill.Invalid("the rows have no column %q for --by", columnNameHint(e.By, all), e.By)
 		}
 	}
 	if e.By != "" {
-		e.items = itemColumns(e.Spec, schema, e.By)
+		e.items = rankedItemCandidates(e.Spec, schema, e.By)
 	}
 	if e.Spec.Series.On() {
-		e.forecasts.keys, _ = windowed.NewSeriesReader(e.Spec, schema) // rows that bring their aggregates may lack the key
+		e.forecasts.keys, _ = windowed.NewSeriesKeyReader(e.Spec, schema) // rows that bring their aggregates may lack the key
 	}
-	e.inputs = slices.DeleteFunc(slices.Clone(e.Inputs(schema)), e.marksStale)
+	e.inputs = slices.DeleteFunc(slices.Clone(e.Inputs(schema)), e.isStaleFlagColumn)
 	if e.Importance {
-		e.sample = attribution.NewSample(attribution.SampleRows(len(e.inputs)))
+		e.sample = attribution.NewSample(attribution.MaxSampleRows(len(e.inputs)))
 		e.sample.Derived = map[string][]string{}
 		for _, m := range windowed.Columns(e.Spec) {
 			if m.Expr == "" && slices.Contains(e.inputs, m.Name) {
@@ -277,7 +277,7 @@ func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
 			}
 		}
 	}
-	e.truth, err = feature.NewTruth(&s, schema)
+	e.truth, err = feature.NewLabelReader(&s, schema)
 	return err
 }
 
@@ -293,8 +293,8 @@ func columnNameHint(name string, schema *arrow.Schema) string {
 	return "name one of the rows' columns"
 }
 
-// add scores the labelled rows of a batch.
-func (e *Evaluator) add(ctx context.Context, batch arrow.RecordBatch) error {
+// scoreBatch scores the labelled rows of a batch.
+func (e *Evaluator) scoreBatch(ctx context.Context, batch arrow.RecordBatch) error {
 	if e.truth == nil {
 		if err := e.begin(batch.Schema()); err != nil {
 			return err
@@ -330,7 +330,7 @@ func (e *Evaluator) add(ctx context.Context, batch arrow.RecordBatch) error {
 		return err
 	}
 	defer labelled.Release()
-	unmarked := e.withoutStaleMarks(labelled)
+	unmarked := e.countAndDropStaleFlags(labelled)
 	defer unmarked.Release()
 	return e.recordPredictions(ctx, unmarked, y, w)
 }
@@ -344,7 +344,7 @@ func (e *Evaluator) recordPredictions(ctx context.Context, batch arrow.RecordBat
 	if e.lenient && errors.Is(err, tidemill.ErrInvalid) && (e.sheet.Rows() > 0 || e.out.Refused < maxRefusedFirst) {
 		if n == 1 {
 			if e.out.Refused++; e.out.Refused == 1 {
-				e.note("the model refuses some rows, for example: %v", err)
+				e.addNote("the model refuses some rows, for example: %v", err)
 			}
 			return nil
 		}
@@ -375,7 +375,7 @@ func (e *Evaluator) recordPredictions(ctx context.Context, batch arrow.RecordBat
 		}
 	}
 	if e.sample != nil {
-		inputs := project(batch, func(name string) bool { return slices.Contains(e.inputs, name) })
+		inputs := selectColumns(batch, func(name string) bool { return slices.Contains(e.inputs, name) })
 		defer inputs.Release()
 		if err := e.sample.Add(inputs, labels, weights); err != nil {
 			return err
@@ -398,10 +398,10 @@ func (e *Evaluator) recordGroupValues(batch arrow.RecordBatch) (err error) {
 		}
 		defer column.Release()
 	}
-	e.addItems(batch)
+	e.recordItemValues(batch)
 	id := column.DataType().ID()
 	e.byTime = id == arrow.TIMESTAMP || id == arrow.DATE32
-	if e.Bins == evalmetrics.AutoBins && !e.byTime && holdsIDs(e.Spec, e.By) {
+	if e.Bins == evalmetrics.AutoBins && !e.byTime && isIDColumn(e.Spec, e.By) {
 		e.Bins = 0
 	}
 	for i := range column.Len() {
@@ -448,33 +448,33 @@ func (e *Evaluator) finish(ctx context.Context) (_ *Evaluation, err error) {
 		return nil, tidemill.Invalid("no row has a label that %s knows", "evaluate on rows with known labels", out.Model)
 	}
 	out.Result, out.SkipCounts = e.sheet.Result(), e.SkipCounts
-	out.Quantiles, out.Diagnostics = e.forecasts.sheet.Result(), e.sheet.Diagnostics()
+	out.Quantiles, out.Diagnostics = e.forecasts.sheet.Result(), e.sheet.ChartData()
 	out.Diagnostics.Tracks, out.Diagnostics.TrackShare = e.forecasts.tracks.Result(), e.forecasts.share
 	curve := e.sheet.Curve()
 	out.LowThresholds, out.Curve = curve.AtLowThresholds(), curve.Downsample(curvePoints)
 	for _, g := range e.Goals {
-		out.Choices = append(out.Choices, curve.Choose(g))
+		out.Choices = append(out.Choices, curve.BestThreshold(g))
 	}
 	if len(e.Goals) > 0 && curve == nil {
-		e.note("no threshold can be chosen, because all rows have the same label")
+		e.addNote("no threshold can be chosen, because all rows have the same label")
 	}
 	if e.By != "" {
 		out.GroupAUC = e.grouping.AUC(e.sheet)
 		var ungrouped int64
-		if out.Slices, ungrouped = e.grouping.Groups(e.sheet, e.Bins, e.formatBinEdge); ungrouped > 0 {
-			e.note("column %q has more than %d values; the %d rows with later ones are in no group", e.By, evalmetrics.MaxGroups, ungrouped)
+		if out.Slices, ungrouped = e.grouping.MetricsByGroup(e.sheet, e.Bins, e.formatBinEdge); ungrouped > 0 {
+			e.addNote("column %q has more than %d values; the %d rows with later ones are in no group", e.By, evalmetrics.MaxGroups, ungrouped)
 		}
 		if out.Slices[0].From == nil {
-			out.Ranking = e.ranking()
+			out.Ranking = e.measureRanking()
 		}
 	}
 	if !e.Spec.HasLabel() {
-		e.finishAlerts()
+		e.finishAnomalyEvaluation()
 	} else if e.old > 0 {
-		e.note("%d rows are from the period that the version was trained on; if it was trained on them, the metrics overstate its quality", e.old)
+		e.addNote("%d rows are from the period that the version was trained on; if it was trained on them, the metrics overstate its quality", e.old)
 	}
 	if e.sample != nil {
-		if out.Importance, err = e.sample.Measure(ctx, e.Spec.Label, e.inputs, e.Predict); err != nil {
+		if out.Importance, err = e.sample.MeasureImportance(ctx, e.Spec.Label, e.inputs, e.Predict); err != nil {
 			return nil, err
 		}
 	}

@@ -17,32 +17,32 @@ import (
 // forecastCollector measures the quantiles of a regression, and collects the tracks of its series.
 type forecastCollector struct {
 	outputs []string // names of the quantiles' outputs; nil if none are measured
-	sheet   *evalmetrics.QuantileSheet
+	sheet   *evalmetrics.QuantileAccumulator
 	// low and high are the indexes of the levels that bound the interval of the tracks; -1 if there is none.
 	low, high int
 	share     float64
-	keys      *windowed.SeriesReader // nil without series
+	keys      *windowed.SeriesKeyReader // nil without series
 	tracks    evalmetrics.ForecastTracks
 }
 
-// beginForecasts chooses the quantiles to measure.
-func (e *Evaluator) beginForecasts() (err error) {
+// chooseForecastQuantiles chooses the quantiles to measure.
+func (e *Evaluator) chooseForecastQuantiles() (err error) {
 	f, levels := &e.forecasts, e.Quantiles
 	f.low, f.high = -1, -1
 	if levels == nil && (!engine.HasQuantiles(e.Spec) || e.Constant || e.Named == nil) {
 		return nil
 	}
 	if levels == nil {
-		levels = evalmetrics.DefaultLevels()
+		levels = evalmetrics.DefaultQuantileLevels()
 	}
 	levels = slices.Sorted(slices.Values(levels))
-	if f.outputs, err = predict.QuantileOutputs(levels); err != nil {
+	if f.outputs, err = predict.QuantileOutputNames(levels); err != nil {
 		return err
 	}
 	if _, err := predict.OutputType(e.Spec, f.outputs[0]); err != nil {
 		return err
 	}
-	f.sheet = evalmetrics.NewQuantileSheet(levels)
+	f.sheet = evalmetrics.NewQuantileAccumulator(levels)
 	if above := slices.IndexFunc(levels, func(level float64) bool { return level > 0.5 }); above > 0 && levels[0] < 0.5 {
 		f.low, f.high = above-1, above
 		if levels[f.low] == 0.5 {
@@ -56,7 +56,7 @@ func (e *Evaluator) beginForecasts() (err error) {
 // predict returns the predictions of labelled rows, and records their quantiles.
 func (e *Evaluator) predict(ctx context.Context, batch arrow.RecordBatch, labels, weights []float64) (got []float32, err error) {
 	if !e.Spec.HasLabel() {
-		return e.predictAlerts(ctx, batch, labels)
+		return e.scoreAndRecordAlerts(ctx, batch, labels)
 	}
 	f := &e.forecasts
 	var columns []arrow.Array
@@ -88,7 +88,7 @@ func (e *Evaluator) predict(ctx context.Context, batch arrow.RecordBatch, labels
 			f.sheet.Add(y, weights[i], quantiles)
 		}
 		if i < len(times) {
-			p := evalmetrics.TrackPoint{Time: times[i], Actual: y, Forecast: float64(got[i]) + e.Spec.Label.Offset, Low: math.NaN()}
+			p := evalmetrics.ForecastTrackPoint{Time: times[i], Actual: y, Forecast: float64(got[i]) + e.Spec.Label.Offset, Low: math.NaN()}
 			if f.low >= 0 {
 				p.Low, p.High = quantiles[f.low], quantiles[f.high]
 			}
@@ -98,17 +98,17 @@ func (e *Evaluator) predict(ctx context.Context, batch arrow.RecordBatch, labels
 	return got, nil
 }
 
-// withoutStaleMarks counts the stale rows of a batch, and returns the batch without the column that marks them, so that
+// countAndDropStaleFlags counts the stale rows of a batch, and returns the batch without the column that marks them, so that
 // the model answers them. The caller releases the result.
-func (e *Evaluator) withoutStaleMarks(batch arrow.RecordBatch) arrow.RecordBatch {
+func (e *Evaluator) countAndDropStaleFlags(batch arrow.RecordBatch) arrow.RecordBatch {
 	for _, stale := range windowed.StaleRows(e.Spec, batch) {
 		if stale {
 			e.out.Stale++
 		}
 	}
-	return project(batch, func(name string) bool { return !e.marksStale(name) })
+	return selectColumns(batch, func(name string) bool { return !e.isStaleFlagColumn(name) })
 }
 
-func (e *Evaluator) marksStale(column string) bool {
-	return e.Spec.Series.On() && column == windowed.BeyondColumn(e.Spec)
+func (e *Evaluator) isStaleFlagColumn(column string) bool {
+	return e.Spec.Series.On() && column == windowed.StaleStepsColumnName(e.Spec)
 }

@@ -24,9 +24,9 @@ const (
 	SampleRows = 64
 )
 
-// RecentCut rounds a version's topic offsets down, so that consecutive versions of a running job get the same sample
+// RoundCutForSampling rounds a version's topic offsets down, so that consecutive versions of a running job get the same sample
 // from SampleRecentRows. The offsets move by at most an eighth of the rows that SampleRecentRows draws from.
-func RecentCut(cut tidemill.Cut) tidemill.Cut {
+func RoundCutForSampling(cut tidemill.Cut) tidemill.Cut {
 	out := cut.Clone()
 	for p, next := range cut {
 		if step := min(next, int64(recentRows/len(cut))) / 8; step > 1 {
@@ -42,16 +42,16 @@ func RecentCut(cut tidemill.Cut) tidemill.Cut {
 // Every prefix of the sample is spread evenly too. The same rows give the same sample. It is nil if the topic has no usable row; otherwise
 // the caller releases it.
 func (r *Replay) SampleRecentRows(ctx context.Context, features *feature.Plan, cut tidemill.Cut) (arrow.RecordBatch, error) {
-	l, err := r.OpenLog(ctx, r.Spec.Stream.Topic)
+	l, err := r.OpenTopic(ctx, r.Spec.Stream.Topic)
 	if err != nil {
 		return nil, err
 	}
 	defer l.Topic.Close()
-	to := l.Clamp(cut)
+	to := l.ClampCut(cut)
 	if to.Rows()-l.Info.First.Rows() < SampleRows {
 		to = l.Info.Next
 	}
-	from := follow.RowsBack(l.Info.First, to, int64(min(recentRows, max(2048, recentValues/l.Info.Schema.NumFields()))))
+	from := follow.OffsetsRowsEarlier(l.Info.First, to, int64(min(recentRows, max(2048, recentValues/l.Info.Schema.NumFields()))))
 	var (
 		kept   []arrow.RecordBatch
 		refs   []rows.RowRef

@@ -42,16 +42,16 @@ type SkipCounts struct {
 // A Visitor receives one or more rows, which it does not release.
 type Visitor func(arrow.RecordBatch) error
 
-func (r *Replay) note(format string, args ...any) {
+func (r *Replay) addNote(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); !slices.Contains(r.Notes, text) {
 		r.Notes = append(r.Notes, text)
 	}
 }
 
-// noteOverflow adds a note if some keys did not fit into the windowed aggregates.
-func (r *Replay) noteOverflow(pages *windowed.Pages) {
+// noteWindowKeyOverflow adds a note if some keys did not fit into the windowed aggregates.
+func (r *Replay) noteWindowKeyOverflow(pages *windowed.Pages) {
 	if pages.Forgotten > 0 {
-		r.note("%d windowed values are missing, because there were more keys than train.max_rows allows", pages.Forgotten)
+		r.addNote("%d windowed values are missing, because there were more keys than train.max_rows allows", pages.Forgotten)
 	}
 }
 
@@ -67,15 +67,15 @@ func (r *Replay) compileWindows(schema *arrow.Schema) (*windowed.Plan, error) {
 	return plan, nil
 }
 
-// A filter finds the rows that the job does not train on.
-type filter struct {
+// A excludedRowFinder finds the rows that the job does not train on.
+type excludedRowFinder struct {
 	where *expr.ColumnEvaluator
 	plan  *windowed.Plan // plan of the windowed aggregates; nil if rows need no event time
 }
 
-// newFilter returns the filter for rows of a schema. If plan is not nil, the filter finds the rows that its windows do
+// newExcludedRowFinder returns the filter for rows of a schema. If plan is not nil, the filter finds the rows that its windows do
 // not read. If the condition cannot be computed for the rows, the filter passes every row and adds a note.
-func (r *Replay) newFilter(name string, schema *arrow.Schema, plan *windowed.Plan) filter {
+func (r *Replay) newExcludedRowFinder(name string, schema *arrow.Schema, plan *windowed.Plan) excludedRowFinder {
 	text := r.Spec.Where
 	if plan != nil {
 		text = windowed.RowCondition(r.Spec)
@@ -85,14 +85,14 @@ func (r *Replay) newFilter(name string, schema *arrow.Schema, plan *windowed.Pla
 		if at := slices.IndexFunc(expr.ReferencedColumns(text), func(c string) bool { return !schema.HasField(c) }); at >= 0 {
 			err = fmt.Errorf("it has no column %q", expr.ReferencedColumns(text)[at])
 		}
-		r.note("the job's condition (%s) was not applied to %s: %v", text, name, err)
+		r.addNote("the job's condition (%s) was not applied to %s: %v", text, name, err)
 	}
-	return filter{where.NewMaker(), plan}
+	return excludedRowFinder{where.NewEvaluator(), plan}
 }
 
 // rowsToSkip returns the rows to leave out, in rising order, and adds them to counts.
-func (f filter) rowsToSkip(rows arrow.RecordBatch, counts *SkipCounts) ([]feature.BadRow, error) {
-	excluded, err := f.where.Excluded(rows)
+func (f excludedRowFinder) rowsToSkip(rows arrow.RecordBatch, counts *SkipCounts) ([]feature.BadRow, error) {
+	excluded, err := f.where.ExcludedRows(rows)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (f filter) rowsToSkip(rows arrow.RecordBatch, counts *SkipCounts) ([]featur
 }
 
 // wrapVisitor returns a Visitor that applies the filter f, and passes the remaining rows to next.
-func (f filter) wrapVisitor(counts *SkipCounts, next Visitor) Visitor {
+func (f excludedRowFinder) wrapVisitor(counts *SkipCounts, next Visitor) Visitor {
 	return func(rows arrow.RecordBatch) error {
 		bad, err := f.rowsToSkip(rows, counts)
 		if err != nil {

@@ -89,9 +89,9 @@ func batchOf(all []payment) arrow.RecordBatch {
 // tableOf returns a table of rows, without the named columns.
 func tableOf(all []payment, lacks ...string) Table {
 	keep := func(name string) bool { return !slices.Contains(lacks, name) }
-	return Table{"rows.csv", project(batchOf(nil), keep).Schema(), func(_ context.Context, f Visitor) error {
+	return Table{"rows.csv", selectColumns(batchOf(nil), keep).Schema(), func(_ context.Context, f Visitor) error {
 		for part := range slices.Chunk(all, 700) {
-			if err := f(project(batchOf(part), keep)); err != nil {
+			if err := f(selectColumns(batchOf(part), keep)); err != nil {
 				return err
 			}
 		}
@@ -192,9 +192,9 @@ func TestAllRowsKeepsExcludedRows(t *testing.T) {
 	all, r := payments(6000, 3), newReplay(t, job)
 	fill(t, r.Stream, "t", 2, all)
 	var got seen
-	must(t, r.AllRows(t.Context(), tableOf(all[900:]), got.visit))
+	must(t, r.ReplayAllTableRows(t.Context(), tableOf(all[900:]), got.visit))
 	got.check(t, all[900:], all)
-	if err := r.AllRows(t.Context(), tableOf(all, "ts"), got.visit); !errors.Is(err, tidemill.ErrInvalid) {
+	if err := r.ReplayAllTableRows(t.Context(), tableOf(all, "ts"), got.visit); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("without times: %v", err)
 	}
 }
@@ -272,11 +272,11 @@ func TestTopicCountsOnlyUnseenRows(t *testing.T) {
 		var got seen
 		e := evaluator(r, &got)
 		e.Version.Cut = fill(t, r.Stream, "t", partitions, all[:3001])
-		if _, err := e.OnTopic(t.Context(), "t"); !errors.Is(err, tidemill.ErrInvalid) {
+		if _, err := e.EvaluateTopic(t.Context(), "t"); !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("without new rows: %v", err)
 		}
 		fill(t, r.Stream, "t", partitions, all[3001:])
-		out, err := e.OnTopic(t.Context(), "t")
+		out, err := e.EvaluateTopic(t.Context(), "t")
 		must(t, err)
 		got.check(t, included(all[3001:]), all)
 		if out.Rows != int64(len(got.ids)) || out.Rows+out.Excluded != 5999 || out.Version != 3 {
@@ -286,7 +286,7 @@ func TestTopicCountsOnlyUnseenRows(t *testing.T) {
 		// Another topic is treated as a table, with the job's own topic as its history.
 		fill(t, r.Stream, "copy", partitions, all[5000:])
 		got = seen{}
-		_, err = evaluator(r, &got).OnTopic(t.Context(), "copy")
+		_, err = evaluator(r, &got).EvaluateTopic(t.Context(), "copy")
 		must(t, err)
 		got.check(t, included(all[5000:]), all)
 	}
@@ -307,15 +307,15 @@ func TestRefusedRowsOfATopicAreSkipped(t *testing.T) {
 		return e
 	}
 	two := func(id int64) bool { return id == all[0].id || id == all[900].id }
-	out, err := refusing(two).OnTopic(t.Context(), "t")
+	out, err := refusing(two).EvaluateTopic(t.Context(), "t")
 	must(t, err)
 	if out.Refused != 2 || out.Rows != int64(len(all)-2) {
 		t.Errorf("%d rows count, and %d were refused", out.Rows, out.Refused)
 	}
-	if _, err := refusing(two).OnTable(t.Context(), tableOf(all)); !errors.Is(err, tidemill.ErrInvalid) {
+	if _, err := refusing(two).EvaluateTable(t.Context(), tableOf(all)); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("a file with such rows: %v", err)
 	}
-	if _, err := refusing(func(int64) bool { return true }).OnTopic(t.Context(), "t"); !errors.Is(err, tidemill.ErrInvalid) {
+	if _, err := refusing(func(int64) bool { return true }).EvaluateTopic(t.Context(), "t"); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("a topic with only such rows: %v", err)
 	}
 }
@@ -331,7 +331,7 @@ func TestImportanceOfAWindowsKey(t *testing.T) {
 	fill(t, r.Stream, "t", 1, all)
 	e := evaluator(r, nil)
 	e.Importance, e.By = true, "n"
-	out, err := e.OnTable(t.Context(), tableOf(all))
+	out, err := e.EvaluateTable(t.Context(), tableOf(all))
 	must(t, err)
 	of := map[string]float64{}
 	for _, c := range out.Importance.Columns {
@@ -358,11 +358,11 @@ func TestOtherLabels(t *testing.T) {
 		return e
 	}
 	e := constant("label: {column: land, type: multiclass, classes: [de, fr]}\narchitecture: {kind: softmax}", 0.5, 0.5)
-	if _, err := e.OnTable(t.Context(), tableOf(all)); err == nil || !strings.Contains(err.Error(), "--label") {
+	if _, err := e.EvaluateTable(t.Context(), tableOf(all)); err == nil || !strings.Contains(err.Error(), "--label") {
 		t.Errorf("without the label's column: %v", err)
 	}
 	e.Label = "country"
-	out, err := e.OnTable(t.Context(), tableOf(all))
+	out, err := e.EvaluateTable(t.Context(), tableOf(all))
 	known := int64(len(slices.DeleteFunc(slices.Clone(all), func(p payment) bool { return p.country == "us" })))
 	must(t, err)
 	if out.Rows != known || out.Unlabelled != int64(len(all))-known || math.Abs(*out.LogLoss-math.Ln2) > 1e-9 || out.Curve != nil {
@@ -370,13 +370,13 @@ func TestOtherLabels(t *testing.T) {
 	}
 	e = constant("label: {column: y, type: regression}\narchitecture: {kind: linear}", 0.5)
 	e.By, e.Bins = "ts", 4
-	out, err = e.OnTable(t.Context(), tableOf(all))
+	out, err = e.EvaluateTable(t.Context(), tableOf(all))
 	must(t, err)
 	if *out.RMSE != 0.5 || len(out.Slices) != 4 || !strings.HasPrefix(out.Slices[0].Value, "2023-03-28 ") {
 		t.Errorf("regression: %+v", out)
 	}
 	e.Goals = []evalmetrics.MetricGoal{{Metric: evalmetrics.Recall, Wanted: 1}}
-	if _, err := e.OnTable(t.Context(), tableOf(all)); !errors.Is(err, tidemill.ErrInvalid) {
+	if _, err := e.EvaluateTable(t.Context(), tableOf(all)); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("a threshold for regression: %v", err)
 	}
 }
@@ -386,7 +386,7 @@ func TestRecentIsSpreadOverRecentRows(t *testing.T) {
 	all, r := payments(before+20_000, 1), newReplay(t, job)
 	cut := fill(t, r.Stream, "t", 3, all[:before])
 	fill(t, r.Stream, "t", 3, all[before:])
-	features, _, err := model.Plans(r.Spec, schema)
+	features, _, err := model.CompileFeaturesAndWindows(r.Spec, schema)
 	must(t, err)
 	var got, again seen
 	for _, s := range []*seen{&got, &again} {

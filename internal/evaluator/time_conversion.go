@@ -17,7 +17,7 @@ import (
 
 // withTopicTimes returns t with its times written as the job's topic writes them.
 func (t Table) withTopicTimes(s *tidemill.Spec, topic *arrow.Schema) Table {
-	times := NewTimes(s, topic, t.Schema)
+	times := NewTimeConverter(s, topic, t.Schema)
 	if times == nil {
 		return t
 	}
@@ -40,8 +40,8 @@ type TimeConverter struct {
 	columns map[string]arrow.Field // the topic's field for each column that must be converted
 }
 
-// NewTimes returns the conversion for rows of a schema, or nil if they need none.
-func NewTimes(s *tidemill.Spec, topic, rows *arrow.Schema) *TimeConverter {
+// NewTimeConverter returns the conversion for rows of a schema, or nil if they need none.
+func NewTimeConverter(s *tidemill.Spec, topic, rows *arrow.Schema) *TimeConverter {
 	t := &TimeConverter{s, map[string]arrow.Field{}}
 	for _, f := range rows.Fields() {
 		want, _ := topic.FieldsByName(f.Name)

@@ -9,21 +9,21 @@ import (
 )
 
 // CountUnseenOffsets returns the number of offsets of the job's topic that follow a version's training rows.
-func (l *Log) CountUnseenOffsets(v *tidemill.Version) int64 {
-	return l.Info.Next.Rows() - l.unseenFrom(v).Rows()
+func (l *OpenedTopic) CountUnseenOffsets(v *tidemill.Version) int64 {
+	return l.Info.Next.Rows() - l.firstUnseenOffsets(v).Rows()
 }
 
-func (l *Log) unseenFrom(v *tidemill.Version) tidemill.Cut {
-	return l.Clamp(v.Cut.OfTopic(l.Info.Name, l.Info.Name, v.Origins))
+func (l *OpenedTopic) firstUnseenOffsets(v *tidemill.Version) tidemill.Cut {
+	return l.ClampCut(v.Cut.OfTopic(l.Info.Name, l.Info.Name, v.Origins))
 }
 
-// OnUnseen evaluates the version on at most about limit rows of the job's topic l that it was not trained on. It takes the newest
+// EvaluateUnseenRows evaluates the version on at most about limit rows of the job's topic l that it was not trained on. It takes the newest
 // such rows. For a job with windowed aggregates it takes the oldest ones, because newer rows need all rows before them to be replayed.
-func (e *Evaluator) OnUnseen(ctx context.Context, l *Log, limit int64) (*Evaluation, error) {
-	first := l.unseenFrom(&e.Version)
-	from, to := follow.RowsBack(first, l.Info.Next, limit), l.Info.Next
+func (e *Evaluator) EvaluateUnseenRows(ctx context.Context, l *OpenedTopic, limit int64) (*Evaluation, error) {
+	first := l.firstUnseenOffsets(&e.Version)
+	from, to := follow.OffsetsRowsEarlier(first, l.Info.Next, limit), l.Info.Next
 	if windowed.KeepsKeyState(e.Spec) {
-		from, to = first, follow.RowsBack(first, l.Info.Next, max(0, l.CountUnseenOffsets(&e.Version)-limit))
+		from, to = first, follow.OffsetsRowsEarlier(first, l.Info.Next, max(0, l.CountUnseenOffsets(&e.Version)-limit))
 	}
 	e.lenient = true
 	return e.run(ctx, func(f Visitor) error { return e.ReplayTopic(ctx, l, warmUpRows, from, to, f) })

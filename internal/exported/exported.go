@@ -50,9 +50,9 @@ func (f *File) Close() {
 // HasHeader reports whether data begins like an exported model.
 func HasHeader(data []byte) bool { return bytes.HasPrefix(data, []byte(magic)) }
 
-// IsFile reports whether a command's argument names a file rather than a model. A file in the working directory hides the model of
+// IsFileArgument reports whether a command's argument names a file rather than a model. A file in the working directory hides the model of
 // the same name only if it has the Extension or begins like an exported model.
-func IsFile(name string) bool {
+func IsFileArgument(name string) bool {
 	info, err := os.Stat(name)
 	switch {
 	case err != nil || !info.Mode().IsRegular():
@@ -72,7 +72,7 @@ func IsFile(name string) bool {
 
 // Open reads the file at path and decodes it with Decode. Its errors name the file.
 func Open(ctx context.Context, path string) (*File, error) {
-	data, err := readKnown(path)
+	data, err := readFullyIfExported(path)
 	if errors.Is(err, tidemill.ErrCorrupt) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	} else if err != nil {
@@ -85,8 +85,8 @@ func Open(ctx context.Context, path string) (*File, error) {
 	return f, nil
 }
 
-// readKnown returns the contents of a file, or only its first bytes if it is not an exported model.
-func readKnown(path string) ([]byte, error) {
+// readFullyIfExported returns the contents of a file, or only its first bytes if it is not an exported model.
+func readFullyIfExported(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -97,7 +97,7 @@ func readKnown(path string) ([]byte, error) {
 		return b.Bytes(), err
 	}
 	if info, err := f.Stat(); err == nil {
-		if err := verifyLarge(f, info.Size()); err != nil {
+		if err := verifyLargeFileChecksum(f, info.Size()); err != nil {
 			return nil, err
 		}
 		b.Grow(int(info.Size()) + bytes.MinRead)
@@ -106,8 +106,8 @@ func readKnown(path string) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// verifyLarge checks the checksum of a large file without holding the file in memory.
-func verifyLarge(f io.ReaderAt, size int64) error {
+// verifyLargeFileChecksum checks the checksum of a large file without holding the file in memory.
+func verifyLargeFileChecksum(f io.ReaderAt, size int64) error {
 	const large = 64 << 20
 	if size < large {
 		return nil
@@ -125,7 +125,7 @@ func verifyLarge(f io.ReaderAt, size int64) error {
 	return nil
 }
 
-var errChecksum = damaged("its checksum does not match")
+var errChecksum = damagedFileError("its checksum does not match")
 
 // Decode verifies and unpacks an exported model. A damaged one is tidemill.ErrCorrupt; another kind of file or a newer format is
 // tidemill.ErrInvalid. Decode does not keep data. The caller closes the File.
@@ -152,7 +152,7 @@ func Decode(ctx context.Context, data []byte) (*File, error) {
 	return f, nil
 }
 
-func damaged(why string) error {
+func damagedFileError(why string) error {
 	return fmt.Errorf("the exported model is damaged or incomplete: %s (copy or export it again): %w", why, tidemill.ErrCorrupt)
 }
 
@@ -163,28 +163,28 @@ func (f *File) unpack(ctx context.Context, rest []byte) (err error) {
 	}
 	entries, most := map[string][]byte{}, 1
 	for len(rest) > 0 {
-		name, after, okName := cutField(rest)
-		data, after, okData := cutField(after)
+		name, after, okName := cutLengthPrefixed(rest)
+		data, after, okData := cutLengthPrefixed(after)
 		if !okName || !okData {
-			return damaged("an entry ends beyond the file")
+			return damagedFileError("an entry ends beyond the file")
 		}
 		if len(entries) == 0 {
-			if snapshot.Unseal(data, &first) != nil {
-				return damaged("its first entry is not a manifest")
+			if snapshot.DecodeChecksummed(data, &first) != nil {
+				return damagedFileError("its first entry is not a manifest")
 			}
 			most += len(data) / 32 // the manifest lists every other entry with a checksum
 		}
 		if len(entries) >= most {
-			return damaged("it has more entries than its manifest lists")
+			return damagedFileError("it has more entries than its manifest lists")
 		}
 		if err := snapshot.Create(ctx, f.Store, string(name), data); err != nil {
-			return errors.Join(ctx.Err(), damaged(fmt.Sprintf("the name %.80q is invalid or repeated", name)))
+			return errors.Join(ctx.Err(), damagedFileError(fmt.Sprintf("the name %.80q is invalid or repeated", name)))
 		}
 		entries[string(name)], rest = data, after
 	}
 	f.VersionManifest, err = snapshot.ReadVersionManifest(ctx, f.Store, first.Version.Model, first.Version.Number)
 	if errors.Is(err, tidemill.ErrNotFound) || len(entries) == 0 {
-		return damaged("it has no manifest")
+		return damagedFileError("it has no manifest")
 	} else if err != nil {
 		return err
 	}
@@ -192,7 +192,7 @@ func (f *File) unpack(ctx context.Context, rest []byte) (err error) {
 	for _, b := range f.Files() { // check the manifest's sizes, because readers allocate memory based on them
 		data, ok := entries[b.Name]
 		if !ok || int64(len(data)) != b.Bytes {
-			return damaged(fmt.Sprintf("entry %.200q is missing or has the wrong size", b.Name))
+			return damagedFileError(fmt.Sprintf("entry %.200q is missing or has the wrong size", b.Name))
 		}
 		delete(entries, b.Name)
 		if b.Kind == snapshot.KindSchema {
@@ -203,8 +203,8 @@ func (f *File) unpack(ctx context.Context, rest []byte) (err error) {
 	return err
 }
 
-// cutField splits a length-prefixed field off the front of b.
-func cutField(b []byte) (field, rest []byte, ok bool) {
+// cutLengthPrefixed splits a length-prefixed field off the front of b.
+func cutLengthPrefixed(b []byte) (field, rest []byte, ok bool) {
 	if len(b) < 8 {
 		return nil, nil, false
 	}

@@ -67,7 +67,7 @@ func TestThinVersionWithoutProbes(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := must(FindManifest(ctx, f.Store, "fraud", "99"))
-	DropProbes(m)
+	DropProbeRows(m)
 	var file bytes.Buffer
 	if err := Write(ctx, &file, f.Store, m); err != nil {
 		t.Fatal(err)
@@ -85,12 +85,12 @@ func TestThinVersionWithoutProbes(t *testing.T) {
 // FuzzDecode repairs the checksums of the file and of the manifest, so that changes reach the code behind them.
 func FuzzDecode(f *testing.F) {
 	data := must(os.ReadFile(sample))
-	name, rest, _ := cutField(data[headerBytes : len(data)-sha256.Size])
-	manifest, rest, _ := cutField(rest)
+	name, rest, _ := cutLengthPrefixed(data[headerBytes : len(data)-sha256.Size])
+	manifest, rest, _ := cutLengthPrefixed(rest)
 	f.Add(manifest, rest)
 	f.Add(manifest, rest[:len(rest)/2])
 	f.Fuzz(func(t *testing.T, manifest, rest []byte) {
-		if record, err := snapshot.Seal(json.RawMessage(manifest)); err == nil {
+		if record, err := snapshot.EncodeChecksummed(json.RawMessage(manifest)); err == nil {
 			manifest = record
 		}
 		head := bytes.NewBuffer(bytes.Clone(data[:headerBytes]))

@@ -24,14 +24,14 @@ import (
 func FindManifest(ctx context.Context, b *blob.Bucket, model, version string) (*snapshot.VersionManifest, error) {
 	number, err := strconv.ParseInt(version, 10, 64)
 	if err != nil {
-		if number, err = resolve(ctx, b, model, version); err != nil {
+		if number, err = resolveVersionNumber(ctx, b, model, version); err != nil {
 			return nil, err
 		}
 	}
 	return snapshot.ReadVersionManifest(ctx, b, model, number)
 }
 
-func resolve(ctx context.Context, b *blob.Bucket, model, label string) (int64, error) {
+func resolveVersionNumber(ctx context.Context, b *blob.Bucket, model, label string) (int64, error) {
 	remedy := fmt.Sprintf("write %s@N with a number that `tidemill versions %[1]s` lists", model)
 	if label != "" {
 		chain, err := registry.VersionLabelChain(b, model)
@@ -56,9 +56,9 @@ func resolve(ctx context.Context, b *blob.Bucket, model, label string) (int64, e
 	}
 }
 
-// DropProbes removes the probe rows and their expected predictions from a manifest, so that Write leaves them out.
+// DropProbeRows removes the probe rows and their expected predictions from a manifest, so that Write leaves them out.
 // Probe rows are sample rows that serving uses to verify a version after loading it.
-func DropProbes(m *snapshot.VersionManifest) {
+func DropProbeRows(m *snapshot.VersionManifest) {
 	m.Blobs = slices.DeleteFunc(m.Blobs, func(b snapshot.Blob) bool { return b.Kind == snapshot.KindProbes || b.Kind == snapshot.KindExpected })
 }
 
@@ -70,7 +70,7 @@ func Write(ctx context.Context, w io.Writer, b *blob.Bucket, version *snapshot.V
 	if err != nil {
 		return err
 	}
-	record, err := snapshot.Seal(&m)
+	record, err := snapshot.EncodeChecksummed(&m)
 	if err != nil {
 		return err
 	}

@@ -10,11 +10,11 @@ import (
 // turned into inputs and read for its labels in turn, each time by a different ColumnEvaluator.
 type columnCache struct {
 	sync.Mutex
-	views [8]*view
+	views [8]*recordBatchView
 	next  int
 }
 
-func (s *columnCache) find(rows arrow.RecordBatch) *view {
+func (s *columnCache) find(rows arrow.RecordBatch) *recordBatchView {
 	if s == nil {
 		return nil
 	}
@@ -28,7 +28,7 @@ func (s *columnCache) find(rows arrow.RecordBatch) *view {
 	return nil
 }
 
-func (s *columnCache) keep(v *view) {
+func (s *columnCache) store(v *recordBatchView) {
 	if s == nil {
 		return
 	}

@@ -36,9 +36,11 @@ type Evaluator struct {
 }
 
 // NewEvaluator returns an Evaluator for p with its own working memory.
-func (p *Program) NewEvaluator() *Evaluator { return p.evaluator(blockRows(p.ownedRegisterCount())) }
+func (p *Program) NewEvaluator() *Evaluator {
+	return p.newBlockEvaluator(blockRows(p.ownedRegisterCount()))
+}
 
-func (p *Program) evaluator(block int) *Evaluator {
+func (p *Program) newBlockEvaluator(block int) *Evaluator {
 	return &Evaluator{p: p, inputs: make([]vector, len(p.inputs)), regs: make([]vector, len(p.fixed)), block: block, fixed: -1}
 }
 
@@ -62,9 +64,9 @@ func (e *Evaluator) run(rows arrow.RecordBatch) (*vector, error) {
 		if len(at) == 0 {
 			return nil, tidemill.Invalid("column %q is missing", "send every column that the model needs", in.name)
 		}
-		if col := rows.Column(at[0]); !e.load(i, col) {
+		if col := rows.Column(at[0]); !e.loadInputColumn(i, col) {
 			if wider := e.p.recompileWidened(rows.Schema()); wider != nil && e.p.schema != wider.schema && !e.grown {
-				*e = *wider.evaluator(e.block)
+				*e = *wider.newBlockEvaluator(e.block)
 				e.grown = true
 				return e.run(rows)
 			}
@@ -92,15 +94,15 @@ func (e *Evaluator) run(rows arrow.RecordBatch) (*vector, error) {
 			out.null[0] = isInvalid
 		}
 		if text += out.textBytes(len(out.texts)); text > math.MaxInt32 {
-			return nil, tooMuchText(text)
+			return nil, textLimitError(text)
 		}
 		from = to
 	}
 	return &e.result, nil
 }
 
-// load reads a column as input i of the program. It reports false if the column has an incompatible type.
-func (e *Evaluator) load(i int, col arrow.Array) bool {
+// loadInputColumn reads a column as input i of the program. It reports false if the column has an incompatible type.
+func (e *Evaluator) loadInputColumn(i int, col arrow.Array) bool {
 	typ := e.p.inputs[i].typ
 	if typ == VarChar && edition.EmptyIsNull.In(e.p.rules) {
 		col = rows.EmptyAsNull(col)
@@ -133,7 +135,7 @@ func (e *Evaluator) runBlock(from, to int) bool {
 	return true
 }
 
-func tooMuchText(bytes int) error {
+func textLimitError(bytes int) error {
 	return tidemill.Invalid("%d bytes of text in one batch", "use smaller batches", bytes)
 }
 
@@ -172,7 +174,7 @@ func (e *Evaluator) Column(rows arrow.RecordBatch) (column arrow.Array, none int
 	case VarChar:
 		total := v.textBytes(n)
 		if total > math.MaxInt32 {
-			return nil, 0, tooMuchText(total)
+			return nil, 0, textLimitError(total)
 		}
 		offsets, data := make([]int32, 1, n+1), make([]byte, 0, total)
 		for i, s := range v.texts[:n] {

@@ -323,8 +323,8 @@ func TestColumns(t *testing.T) {
 		t.Fatal(err)
 	}
 	rec := batch([]row{{"x": 1.0, "i": int64(1), "b": true}, {"x": 2.0, "i": int64(2)}, {"x": 3.0, "i": int64(3), "b": false}})
-	m := c.NewMaker()
-	if out, err := m.Excluded(rec); err != nil || !slices.Equal(out, []int{1, 2}) {
+	m := c.NewEvaluator()
+	if out, err := m.ExcludedRows(rec); err != nil || !slices.Equal(out, []int{1, 2}) {
 		t.Errorf("excluded: %v %v", out, err)
 	}
 	view, err := m.WithComputedColumns(rec)

@@ -93,7 +93,7 @@ func IsAggregate(word string) (remedy string, ok bool) {
 	return remedy, ok
 }
 
-func unknownFunction(t Token, up string) {
+func failUnknownFunction(t Token, up string) {
 	remedy, over := aggregates[up]
 	switch {
 	case over && remedy == "":

@@ -56,15 +56,15 @@ func (t Token) String() string {
 	case End:
 		return "the end"
 	case Text:
-		return "'" + clip(t.Text) + "'"
+		return "'" + truncateForMessage(t.Text) + "'"
 	case Name:
-		return `"` + clip(t.Text) + `"`
+		return `"` + truncateForMessage(t.Text) + `"`
 	}
-	return clip(t.Text)
+	return truncateForMessage(t.Text)
 }
 
-// clip shortens a text for quoting in a message.
-func clip(s string) string {
+// truncateForMessage shortens a text for quoting in a message.
+func truncateForMessage(s string) string {
 	const most = 40
 	if utf8.RuneCountInString(s) <= most {
 		return s
@@ -115,14 +115,14 @@ func lex(text string) []Token {
 			}
 		case r >= '0' && r <= '9' || r == '.' && len(rest) > 1 && rest[1] >= '0' && rest[1] <= '9':
 			n := numberEnd(rest)
-			if next, _ := utf8.DecodeRuneInString(rest[n:]); letter(next) {
-				end := n + strings.IndexFunc(rest[n:]+" ", func(r rune) bool { return !letter(r) && !unicode.IsDigit(r) })
+			if next, _ := utf8.DecodeRuneInString(rest[n:]); isIdentifierLetter(next) {
+				end := n + strings.IndexFunc(rest[n:]+" ", func(r rune) bool { return !isIdentifierLetter(r) && !unicode.IsDigit(r) })
 				word := rest[:end]
-				fail(at, fmt.Sprintf(`put a column of this name in double quotes: "%s"`, clip(word)), "%s is not a number", clip(word))
+				fail(at, fmt.Sprintf(`put a column of this name in double quotes: "%s"`, truncateForMessage(word)), "%s is not a number", truncateForMessage(word))
 			}
 			add(Number, rest[:n], at+n)
-		case letter(r):
-			n := strings.IndexFunc(rest, func(r rune) bool { return !letter(r) && !unicode.IsDigit(r) && r != '$' })
+		case isIdentifierLetter(r):
+			n := strings.IndexFunc(rest, func(r rune) bool { return !isIdentifierLetter(r) && !unicode.IsDigit(r) && r != '$' })
 			if n < 0 {
 				n = len(rest)
 			}
@@ -142,14 +142,14 @@ func lex(text string) []Token {
 	return append(out, Token{End, "", len(text), len(text)})
 }
 
-func letter(r rune) bool { return r == '_' || unicode.IsLetter(r) || unicode.IsMark(r) }
+func isIdentifierLetter(r rune) bool { return r == '_' || unicode.IsLetter(r) || unicode.IsMark(r) }
 
 // rejectDialectChars rejects characters that other SQL dialects or text editors produce, and suggests the right ones.
 func rejectDialectChars(r rune, rest string, at int) {
 	switch r {
 	case '`':
 		name, _, _ := strings.Cut(rest[1:], "`")
-		fail(at, fmt.Sprintf(`write "%s"`, clip(name)), "a name must be in double quotes, not in backticks")
+		fail(at, fmt.Sprintf(`write "%s"`, truncateForMessage(name)), "a name must be in double quotes, not in backticks")
 	case '‘', '’', '‚', '‛', '´':
 		fail(at, "write '", "%c is a typographic quote", r)
 	case '“', '”', '„', '‟', '«', '»':
@@ -158,7 +158,7 @@ func rejectDialectChars(r rune, rest string, at int) {
 		fail(at, "write -", "%c is a dash", r)
 	case '[':
 		name, _, _ := strings.Cut(rest[1:], "]")
-		fail(at, fmt.Sprintf(`write "%s" for a column of this name; there are no lists`, clip(strings.TrimSpace(name))), "a name must be in double quotes, not in brackets")
+		fail(at, fmt.Sprintf(`write "%s" for a column of this name; there are no lists`, truncateForMessage(strings.TrimSpace(name))), "a name must be in double quotes, not in brackets")
 	case '{', '}', '@', '#', '\\', '$', '?':
 		fail(at, "leave it out", "%c has no meaning here", r)
 	}

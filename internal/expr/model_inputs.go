@@ -26,13 +26,13 @@ type Join struct {
 // MatchModelInputs checks the inputs of an imported file against a sample of its topic, and describes them. The sample may be
 // empty. columns names the inputs in order, or is nil. The file must already be loaded in this process.
 func MatchModelInputs(s *tidemill.Spec, sample arrow.RecordBatch, file string, columns []string) ([]Join, error) {
-	return filesOf(s).matchInputs(s, sample, file, columns)
+	return modelFilesOf(s).matchInputs(s, sample, file, columns)
 }
 
-// FindCategorical returns the columns that were pandas categories in a LightGBM model, if the file does not record them
+// InferCategoricalColumns returns the columns that were pandas categories in a LightGBM model, if the file does not record them
 // and the sample's values identify them. Otherwise it returns nil.
-func FindCategorical(s *tidemill.Spec, sample arrow.RecordBatch, file string, columns []string) (names []string) {
-	f, none := filesOf(s), sample.NewSlice(0, 0)
+func InferCategoricalColumns(s *tidemill.Spec, sample arrow.RecordBatch, file string, columns []string) (names []string) {
+	f, none := modelFilesOf(s), sample.NewSlice(0, 0)
 	defer none.Release()
 	if _, err := f.matchInputs(s, none, file, columns); err == nil {
 		return nil
@@ -47,8 +47,8 @@ func FindCategorical(s *tidemill.Spec, sample arrow.RecordBatch, file string, co
 	return names
 }
 
-// mostlyAmong reports whether nine in ten sampled values of a numeric column are among the categories. Without a sample it returns true.
-func (f *modelFiles) mostlyAmong(column string, categories []string) bool {
+// mostValuesAreCategories reports whether nine in ten sampled values of a numeric column are among the categories. Without a sample it returns true.
+func (f *modelFiles) mostValuesAreCategories(column string, categories []string) bool {
 	if f.sample == nil || !f.sample.Schema().HasField(column) {
 		return true
 	}

@@ -76,7 +76,7 @@ const maxExpansion = 32
 // CASE x WHEN 1 … is written as CASE WHEN x = 1 …, unless that makes the expression more than maxExpansion times as
 // large. The repetitions multiply at each level of nesting.
 func (n *Node) String() string {
-	written, expanded := n.size()
+	written, expanded := n.estimateTextBytes()
 	b := printer{short: expanded > maxExpansion*written}
 	n.write(&b, 0)
 	return b.String()
@@ -88,12 +88,12 @@ type printer struct {
 	short bool // true to write the operand of a CASE once, instead of in each condition
 }
 
-// size estimates the bytes of the expression's text, with the operand of each CASE once and with it repeated in each condition.
-func (n *Node) size() (written, expanded float64) {
+// estimateTextBytes estimates the bytes of the expression's text, with the operand of each CASE once and with it repeated in each condition.
+func (n *Node) estimateTextBytes() (written, expanded float64) {
 	written = float64(4 + len(n.Name))
 	expanded = written
 	for i, a := range n.Args {
-		w, e := a.size()
+		w, e := a.estimateTextBytes()
 		if i == 0 && n.Op == OpCaseOf {
 			e *= float64(len(n.Args)/2 - 1)
 		}
@@ -120,7 +120,7 @@ func (n *Node) write(b *printer, outer int) {
 	}
 	switch n.Op {
 	case OpColumn:
-		b.WriteString(Quote(n.Name))
+		b.WriteString(QuoteIdentifier(n.Name))
 	case OpNull:
 		b.WriteString("NULL")
 	case OpBool, OpWhole, OpNumber:
@@ -206,11 +206,11 @@ func (n *Node) write(b *printer, outer int) {
 	}
 }
 
-// Quote returns name as an identifier, in double quotes if necessary.
-func Quote(name string) string {
+// QuoteIdentifier returns name as an identifier, in double quotes if necessary.
+func QuoteIdentifier(name string) string {
 	plain := name != ""
 	for i, r := range name {
-		plain = plain && (letter(r) || i > 0 && r >= '0' && r <= '9')
+		plain = plain && (isIdentifierLetter(r) || i > 0 && r >= '0' && r <= '9')
 	}
 	if plain && !reserved[strings.ToUpper(name)] {
 		return name

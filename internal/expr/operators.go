@@ -8,42 +8,42 @@ import (
 	"github.com/tidemill/tidemill/internal/edition"
 )
 
-func (b *builder) arithmetic(n *Node) typedRegister {
+func (b *programBuilder) compileArithmetic(n *Node) typedRegister {
 	x, y := b.compile(n.Args[0]), b.compile(n.Args[1])
 	if n.Op == "+" || n.Op == "-" {
-		noTimes(n, x, y)
+		rejectTimeOrTextArithmetic(n, x, y)
 	}
 	what := string(n.Op) + " takes numbers"
-	x, y = b.asNumber(n.Args[0], x, what), b.asNumber(n.Args[1], y, what)
+	x, y = b.requireNumeric(n.Args[0], x, what), b.requireNumeric(n.Args[1], y, what)
 	if x.typ == BigInt && y.typ == BigInt && n.Op != "/" {
 		f := map[Op]func(x, y int64) (int64, bool){"+": addInts, "-": subInts, "*": mulInts, "%": modInts}[n.Op]
-		return b.step(n, BigInt, func(to int) step { return mapInts2(x.reg, y.reg, to, f) })
+		return b.addStep(n, BigInt, func(to int) step { return binaryIntStep(x.reg, y.reg, to, f) })
 	}
 	as, to := commonKind(x, y), resultDecimalPlaces(n.Op, x, y)
 	if n.Op == "/" && as == decimal {
 		as = double
 	}
 	x, y = b.toFloatKind(x, as, x.places), b.toFloatKind(y, as, y.places)
-	return b.roundToPrecision(b.step(n, Double, func(to int) step { return arithmetic(x.reg, y.reg, to, n.Op) }), as, to)
+	return b.roundToPrecision(b.addStep(n, Double, func(to int) step { return arithmeticStep(x.reg, y.reg, to, n.Op) }), as, to)
 }
 
-// noTimes rejects arithmetic on two times and + on two texts, with advice on what to write instead.
-func noTimes(n *Node, x, y typedRegister) {
+// rejectTimeOrTextArithmetic rejects arithmetic on two times and + on two texts, with advice on what to write instead.
+func rejectTimeOrTextArithmetic(n *Node, x, y typedRegister) {
 	switch {
 	case x.typ == Timestamp && y.typ == Timestamp:
-		fail(n.At, fmt.Sprintf("write EXTRACT(EPOCH FROM %s) - EXTRACT(EPOCH FROM %s), in seconds", clip(x.n.String()), clip(y.n.String())), "times cannot be subtracted")
+		fail(n.At, fmt.Sprintf("write EXTRACT(EPOCH FROM %s) - EXTRACT(EPOCH FROM %s), in seconds", truncateForMessage(x.n.String()), truncateForMessage(y.n.String())), "times cannot be subtracted")
 	case n.Op == "+" && x.typ == VarChar && y.typ == VarChar:
 		fail(n.At, "write ||", "+ takes numbers, not text")
 	}
 }
 
-// compare makes a comparison of two values.
-func (b *builder) compare(n *Node, x, y typedRegister, op string) typedRegister {
+// compileComparison makes a comparison of two values.
+func (b *programBuilder) compileComparison(n *Node, x, y typedRegister, op string) typedRegister {
 	x, y = b.toCommonType(n, x, y, true)
 	if op == "=" || op == "<>" {
-		x, y = b.againstEmpty(n, x, y), b.againstEmpty(n, y, x)
+		x, y = b.nullAsEmptyForEquality(n, x, y), b.nullAsEmptyForEquality(n, y, x)
 	}
-	return b.step(n, Boolean, func(to int) step {
+	return b.addStep(n, Boolean, func(to int) step {
 		switch x.typ {
 		case Double:
 			return compareStep(x.reg, y.reg, to, op, numsOf)
@@ -56,18 +56,18 @@ func (b *builder) compare(n *Node, x, y typedRegister, op string) typedRegister 
 	})
 }
 
-// againstEmpty prepares v for a test of equality with other. In editions that read an empty text as null, the test
+// nullAsEmptyForEquality prepares v for a test of equality with other. In editions that read an empty text as null, the test
 // against the empty literal could never be true. A null then counts as empty, so the test finds the missing texts.
-func (b *builder) againstEmpty(n *Node, v, other typedRegister) typedRegister {
+func (b *programBuilder) nullAsEmptyForEquality(n *Node, v, other typedRegister) typedRegister {
 	if !edition.EmptyIsNull.In(b.p.rules) || v.typ != VarChar || v.n.Op == OpNull || other.n.Op != OpText || other.n.Name != "" {
 		return v
 	}
-	return b.step(n, VarChar, func(to int) step { return coalesce(v.reg, other.reg, to, VarChar) })
+	return b.addStep(n, VarChar, func(to int) step { return coalesce(v.reg, other.reg, to, VarChar) })
 }
 
 // toCommonType converts two values to a common type. comparing is set if they will be compared, rather than merged into one
 // result.
-func (b *builder) toCommonType(n *Node, x, y typedRegister, comparing bool) (typedRegister, typedRegister) {
+func (b *programBuilder) toCommonType(n *Node, x, y typedRegister, comparing bool) (typedRegister, typedRegister) {
 	if comparing {
 		for _, v := range []typedRegister{x, y} {
 			if v.n.Op == OpNull {
@@ -75,7 +75,7 @@ func (b *builder) toCommonType(n *Node, x, y typedRegister, comparing bool) (typ
 				if v == x {
 					other = y
 				}
-				fail(v.n.At, fmt.Sprintf("write %s IS NULL", clip(other.n.String())), "nothing equals NULL")
+				fail(v.n.At, fmt.Sprintf("write %s IS NULL", truncateForMessage(other.n.String())), "nothing equals NULL")
 			}
 		}
 	}
@@ -83,11 +83,11 @@ func (b *builder) toCommonType(n *Node, x, y typedRegister, comparing bool) (typ
 	case x.typ == y.typ && x.typ != Null && (x.typ != Double || x.floatKind == y.floatKind && x.places == y.places):
 		return x, y
 	case x.typ == Null && y.typ == Null:
-		return b.null(x.n, BigInt), b.null(y.n, BigInt)
+		return b.nullRegister(x.n, BigInt), b.nullRegister(y.n, BigInt)
 	case x.typ == Null:
-		return b.null(x.n, y.typ), y
+		return b.nullRegister(x.n, y.typ), y
 	case y.typ == Null:
-		return x, b.null(y.n, x.typ)
+		return x, b.nullRegister(y.n, x.typ)
 	case x.typ.isNumeric() && y.typ.isNumeric():
 		as, to := commonKind(x, y), max(x.places, y.places)
 		return b.toFloatKind(x, as, to), b.toFloatKind(y, as, to)
@@ -96,38 +96,38 @@ func (b *builder) toCommonType(n *Node, x, y typedRegister, comparing bool) (typ
 	case y.typ == Timestamp && x.n.Op == OpText:
 		return b.compileTimeLiteral(x.n), y
 	case comparing && x.typ == Boolean && y.typ.isNumeric():
-		return b.cast(x.n, x, y.typ), y
+		return b.compileCast(x.n, x, y.typ), y
 	case comparing && y.typ == Boolean && x.typ.isNumeric():
-		return x, b.cast(y.n, y, x.typ)
+		return x, b.compileCast(y.n, y, x.typ)
 	}
 	if y.typ == VarChar && x.typ != VarChar && x.n.Op != OpText {
 		x, y = y, x // swap the operands, so that x is the one of type text
 	}
-	remedy := fmt.Sprintf("write CAST(%s AS %s)", clip(x.n.String()), y.typ)
+	remedy := fmt.Sprintf("write CAST(%s AS %s)", truncateForMessage(x.n.String()), y.typ)
 	switch {
 	case x.n.Op == OpText && y.typ.isNumeric():
 		if _, err := strconv.ParseFloat(x.n.Name, 64); err == nil {
 			remedy = "write " + x.n.Name + " without quotes"
 		} else {
-			remedy = fmt.Sprintf("write CAST(%s AS VARCHAR)", clip(y.n.String()))
+			remedy = fmt.Sprintf("write CAST(%s AS VARCHAR)", truncateForMessage(y.n.String()))
 		}
 	case x.typ == VarChar && (y.n.Op == OpWhole || y.n.Op == OpNumber):
-		remedy = fmt.Sprintf("write %s, or CAST(%s AS DOUBLE)", QuoteText(y.n.Name), clip(x.n.String()))
+		remedy = fmt.Sprintf("write %s, or CAST(%s AS DOUBLE)", QuoteText(y.n.Name), truncateForMessage(x.n.String()))
 	case y.typ == Timestamp && x.typ.isNumeric() || x.typ == Timestamp && y.typ.isNumeric():
 		if x.typ != Timestamp {
 			x, y = y, x
 		}
-		remedy = fmt.Sprintf("write EXTRACT(EPOCH FROM %s), in seconds", clip(x.n.String()))
+		remedy = fmt.Sprintf("write EXTRACT(EPOCH FROM %s), in seconds", truncateForMessage(x.n.String()))
 	}
 	what := "%s is %s, and %s is %s"
 	if !comparing {
 		what = "values of one column have one type: " + what
 	}
-	fail(n.At, remedy, what, clip(x.n.String()), x.typ.describe(), clip(y.n.String()), y.typ.describe())
+	fail(n.At, remedy, what, truncateForMessage(x.n.String()), x.typ.describe(), truncateForMessage(y.n.String()), y.typ.describe())
 	return x, y
 }
 
-func (b *builder) compileIn(n *Node) typedRegister {
+func (b *programBuilder) compileIn(n *Node) typedRegister {
 	x := b.compile(n.Args[0])
 	if x.typ == VarChar && !slices.ContainsFunc(n.Args[1:], func(a *Node) bool { return a.Op != OpText }) {
 		set := map[string]bool{}
@@ -135,9 +135,9 @@ func (b *builder) compileIn(n *Node) typedRegister {
 			set[a.Name] = true
 		}
 		if empty := slices.IndexFunc(n.Args[1:], func(a *Node) bool { return a.Name == "" }); empty >= 0 {
-			x = b.againstEmpty(n, x, b.compile(n.Args[1+empty]))
+			x = b.nullAsEmptyForEquality(n, x, b.compile(n.Args[1+empty]))
 		}
-		return b.step(n, Boolean, func(to int) step { return inSetStep(x.reg, to, set, textsOf) })
+		return b.addStep(n, Boolean, func(to int) step { return inSetStep(x.reg, to, set, textsOf) })
 	}
 	if x.typ == BigInt && !slices.ContainsFunc(n.Args[1:], func(a *Node) bool { _, ok := a.intLiteral(); return !ok }) {
 		set := map[int64]bool{}
@@ -145,31 +145,33 @@ func (b *builder) compileIn(n *Node) typedRegister {
 			i, _ := a.intLiteral()
 			set[i] = true
 		}
-		return b.step(n, Boolean, func(to int) step { return inSetStep(x.reg, to, set, intsOf) })
+		return b.addStep(n, Boolean, func(to int) step { return inSetStep(x.reg, to, set, intsOf) })
 	}
 	var found typedRegister
 	for i, a := range n.Args[1:] {
 		v := b.compile(a)
-		same := b.null(a, Boolean)
+		same := b.nullRegister(a, Boolean)
 		if v.typ != Null {
-			same = b.compare(n, x, v, "=")
+			same = b.compileComparison(n, x, v, "=")
 		}
 		if i == 0 {
 			found = same
 			continue
 		}
 		was := found
-		found = b.step(n, Boolean, func(to int) step { return logic(was.reg, same.reg, to, true) })
+		found = b.addStep(n, Boolean, func(to int) step { return andOrStep(was.reg, same.reg, to, true) })
 	}
 	return found
 }
 
 // compileCase compiles a CASE expression, nesting its branches from the last to the first.
-func (b *builder) compileCase(n *Node) typedRegister {
-	args, condition := n.Args, b.condition
+func (b *programBuilder) compileCase(n *Node) typedRegister {
+	args, condition := n.Args, b.compileCondition
 	if n.Op == OpCaseOf {
 		operand := b.compile(args[0])
-		args, condition = args[1:], func(when *Node) typedRegister { return b.compare(when, operand, b.compile(when.Args[0]), "=") }
+		args, condition = args[1:], func(when *Node) typedRegister {
+			return b.compileComparison(when, operand, b.compile(when.Args[0]), "=")
+		}
 	}
 	last := len(args) - 1
 	conds := make([]typedRegister, 0, last/2)
@@ -181,14 +183,14 @@ func (b *builder) compileCase(n *Node) typedRegister {
 	out := results[len(results)-1]
 	for i := len(conds) - 1; i >= 0; i-- {
 		cond, then, otherwise := conds[i], results[i], out
-		out = b.step(n, then.typ, func(to int) step { return ifElseStep(cond.reg, then.reg, otherwise.reg, to, then.typ) })
+		out = b.addStep(n, then.typ, func(to int) step { return ifElseStep(cond.reg, then.reg, otherwise.reg, to, then.typ) })
 		out.timeKind, out.floatKind, out.places = then.timeKind, then.floatKind, then.places
 	}
 	return out
 }
 
 // unifyResultTypes converts the alternative values of one result to a common type.
-func (b *builder) unifyResultTypes(n *Node, vs []typedRegister) []typedRegister {
+func (b *programBuilder) unifyResultTypes(n *Node, vs []typedRegister) []typedRegister {
 	for i := 1; i < len(vs); i++ { // widen the first value to the common type, then convert the others to it
 		vs[0], _ = b.toCommonType(n, vs[0], vs[i], false)
 	}

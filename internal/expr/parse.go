@@ -44,7 +44,7 @@ func Parse(text string, tables ...string) (n *Node, err error) {
 	}
 	n = p.Expr()
 	if t := p.Peek(); t.Kind != End {
-		p.unexpected(t)
+		p.failUnexpectedToken(t)
 	}
 	return n, nil
 }
@@ -145,8 +145,8 @@ func (p *Parser) RejectDialectOperator() {
 	}
 }
 
-// unexpected fails with a suitable message for a token that cannot follow an expression.
-func (p *Parser) unexpected(t Token) {
+// failUnexpectedToken fails with a suitable message for a token that cannot follow an expression.
+func (p *Parser) failUnexpectedToken(t Token) {
 	p.RejectDialectOperator()
 	switch up := strings.ToUpper(t.Text); {
 	case t.Kind == Symbol && t.Text == ",":
@@ -165,8 +165,8 @@ func (p *Parser) unexpected(t Token) {
 	fail(t.At, "operators are + - * / % || = <> < <= > >= AND OR NOT", "%s is not an operator", t)
 }
 
-// node creates a Node, and fails if the expression has too many nodes.
-func (p *Parser) node(op Op, at int, name string, args ...*Node) *Node {
+// newNode creates a Node, and fails if the expression has too many nodes.
+func (p *Parser) newNode(op Op, at int, name string, args ...*Node) *Node {
 	if p.nodes++; p.nodes > maxNodes {
 		fail(at, "divide it among several columns", "the expression has more than %d parts", maxNodes)
 	}
@@ -174,10 +174,10 @@ func (p *Parser) node(op Op, at int, name string, args ...*Node) *Node {
 }
 
 // Expr parses the longest possible expression.
-func (p *Parser) Expr() *Node { return p.expr(0) }
+func (p *Parser) Expr() *Node { return p.parseTighterThan(0) }
 
 // Conjunct reads an expression up to the next AND or OR that is not in brackets.
-func (p *Parser) Conjunct() *Node { return p.expr(bindAnd) }
+func (p *Parser) Conjunct() *Node { return p.parseTighterThan(bindAnd) }
 
 // wrongSymbols are operators of other languages.
 var wrongSymbols = map[string]string{
@@ -186,8 +186,8 @@ var wrongSymbols = map[string]string{
 	"~": "use LIKE, with % for any characters and _ for one", "->": "each JSON member is a column of its own, named like: \"a.b\"", ":=": "write =", ":": "leave it out",
 }
 
-// expr reads an expression of operators that bind more tightly than outer.
-func (p *Parser) expr(outer int) *Node {
+// parseTighterThan reads an expression of operators that bind more tightly than outer.
+func (p *Parser) parseTighterThan(outer int) *Node {
 	if p.depth++; p.depth > maxDepth {
 		fail(p.Peek().At, "divide it among several columns", "expressions are nested more than %d levels deep", maxDepth)
 	}
@@ -205,9 +205,9 @@ func (p *Parser) expr(outer int) *Node {
 			if next != "IN" && next != "BETWEEN" && next != "LIKE" {
 				if next == "ILIKE" {
 					p.Next()
-					p.unexpected(p.Peek())
+					p.failUnexpectedToken(p.Peek())
 				}
-				p.unexpected(t)
+				p.failUnexpectedToken(t)
 			}
 			op, negated = next, true
 		}
@@ -243,26 +243,26 @@ func (p *Parser) expr(outer int) *Node {
 			const form = "write ts AT TIME ZONE 'Europe/Berlin'"
 			p.Next()
 			p.Expect("ZONE", form)
-			n = p.node(OpZone, t.At, p.parseTimeZone(form), left)
+			n = p.newNode(OpZone, t.At, p.parseTimeZone(form), left)
 		case "::":
-			n = p.node(OpCast, t.At, p.castType(), left)
+			n = p.newNode(OpCast, t.At, p.castType(), left)
 		case "IN":
 			n = p.parseInList(left, t.At)
 		case "BETWEEN":
-			low := p.expr(bindIn)
+			low := p.parseTighterThan(bindIn)
 			if !p.Is("AND") {
 				fail(p.Peek().At, "write x BETWEEN 1 AND 9", "BETWEEN takes two values with AND between them")
 			}
 			p.Next()
-			n = p.node(OpBetween, t.At, "", left, low, p.expr(bindIn))
+			n = p.newNode(OpBetween, t.At, "", left, low, p.parseTighterThan(bindIn))
 		default:
-			n = p.node(Op(op), t.At, "", left, p.expr(bind))
+			n = p.newNode(Op(op), t.At, "", left, p.parseTighterThan(bind))
 			if op == "LIKE" && p.Is("ESCAPE") {
 				fail(p.Peek().At, "use SUBSTRING or =, where % or _ stand for themselves", "there is no ESCAPE")
 			}
 		}
 		if negated {
-			n = p.node(OpNot, t.At, "", n)
+			n = p.newNode(OpNot, t.At, "", n)
 		}
 		if next := p.Peek(); bind == bindCompare && next.Kind == Symbol && binding[Op(next.Text)] == bindCompare {
 			fail(next.At, "write a < b AND b < c", "comparisons cannot be chained")
@@ -289,7 +289,7 @@ func (p *Parser) parseIsNull(left *Node, at int) *Node {
 	t := p.Peek()
 	switch {
 	case p.Accept("NULL"):
-		return p.node(op, at, "", left)
+		return p.newNode(op, at, "", left)
 	case p.Is("DISTINCT"):
 		fail(t.At, "write a <> b, with COALESCE where one may be null", "there is no IS DISTINCT FROM")
 	}
@@ -308,7 +308,7 @@ func (p *Parser) parseInList(left *Node, at int) *Node {
 	if p.Is(")") {
 		fail(p.Peek().At, "name a value", "the list after IN is empty")
 	}
-	return p.node(OpIn, at, "", append([]*Node{left}, p.args(")")...)...)
+	return p.newNode(OpIn, at, "", append([]*Node{left}, p.args(")")...)...)
 }
 
 // args parses a comma-separated list of expressions, and the closing symbol end.
@@ -318,7 +318,7 @@ func (p *Parser) args(end string) []*Node {
 		if p.Is(end) && len(out) > 0 {
 			fail(p.Peek().At, "leave the last comma out", "nothing follows the comma")
 		}
-		out = append(out, p.expr(0))
+		out = append(out, p.parseTighterThan(0))
 		if p.Accept(end) {
 			return out
 		}
@@ -327,7 +327,7 @@ func (p *Parser) args(end string) []*Node {
 			if t.Kind == End {
 				fail(t.At, "write )", "a ( has no )")
 			}
-			p.unexpected(t)
+			p.failUnexpectedToken(t)
 		}
 	}
 }
@@ -339,7 +339,7 @@ func (p *Parser) parseOperand() *Node {
 	case Number:
 		return p.number(t)
 	case Text:
-		return p.node(OpText, t.At, t.Text)
+		return p.newNode(OpText, t.At, t.Text)
 	case Name:
 		return p.column(t)
 	case Word:
@@ -349,14 +349,14 @@ func (p *Parser) parseOperand() *Node {
 	}
 	switch t.Text {
 	case "-":
-		return p.node(OpNeg, t.At, "", p.expr(bindNeg-1))
+		return p.newNode(OpNeg, t.At, "", p.parseTighterThan(bindNeg-1))
 	case "+":
-		return p.expr(bindNeg - 1)
+		return p.parseTighterThan(bindNeg - 1)
 	case "(":
 		if p.Is("SELECT") {
 			fail(t.At, "read one topic, and give what comes from another a column of its own", "there are no queries inside an expression")
 		}
-		n := p.expr(0)
+		n := p.parseTighterThan(0)
 		switch {
 		case p.Accept(")"):
 			return n
@@ -365,7 +365,7 @@ func (p *Parser) parseOperand() *Node {
 		case p.Peek().Kind == End:
 			fail(t.At, "write )", "this ( has no )")
 		}
-		p.unexpected(p.Peek())
+		p.failUnexpectedToken(p.Peek())
 	case "*":
 		fail(t.At, "name a column", "* is not a value")
 	case "!":
@@ -378,12 +378,12 @@ func (p *Parser) parseOperand() *Node {
 func (p *Parser) number(t Token) *Node {
 	text := strings.ReplaceAll(t.Text, "_", "")
 	if _, err := strconv.ParseInt(text, 10, 64); err == nil {
-		return p.node(OpWhole, t.At, text)
+		return p.newNode(OpWhole, t.At, text)
 	}
 	if _, err := strconv.ParseFloat(text, 64); err != nil {
-		fail(t.At, "", "%s is out of range for a 64-bit number", clip(t.Text))
+		fail(t.At, "", "%s is out of range for a 64-bit number", truncateForMessage(t.Text))
 	}
-	return p.node(OpNumber, t.At, text)
+	return p.newNode(OpNumber, t.At, text)
 }
 
 // column parses the rest of a column's name. A member of a JSON object is a column named like a.b.
@@ -403,7 +403,7 @@ func (p *Parser) column(t Token) *Node {
 			name = append(name, next.Text)
 		}
 	}
-	n := p.node(OpColumn, t.At, strings.Join(name, "."))
+	n := p.newNode(OpColumn, t.At, strings.Join(name, "."))
 	n.quoted = t.Kind == Name
 	return n
 }
@@ -414,15 +414,15 @@ func (p *Parser) parseWordOperand(t Token) *Node {
 	call := p.Is("(")
 	switch {
 	case up == "NOT":
-		return p.node(OpNot, t.At, "", p.expr(bindNot-1))
+		return p.newNode(OpNot, t.At, "", p.parseTighterThan(bindNot-1))
 	case up == "NULL":
-		return p.node(OpNull, t.At, "")
+		return p.newNode(OpNull, t.At, "")
 	case up == "TRUE" || up == "FALSE":
-		return p.node(OpBool, t.At, up)
+		return p.newNode(OpBool, t.At, up)
 	case up == "CASE":
 		return p.parseCase(t)
 	case (up == "TIMESTAMP" || up == "DATE" || up == "TIMESTAMPTZ") && p.Peek().Kind == Text:
-		return p.node(OpTime, t.At, p.Next().Text)
+		return p.newNode(OpTime, t.At, p.Next().Text)
 	case up == "INTERVAL":
 		fail(t.At, "compare EXTRACT(EPOCH FROM ts), which counts seconds", "an interval is allowed only in a window")
 	case up == "EXISTS":
@@ -440,7 +440,7 @@ func (p *Parser) parseWordOperand(t Token) *Node {
 	p.Next()
 	switch up {
 	case "CAST", "TRY_CAST":
-		n := p.node(OpCast, t.At, "", p.expr(0))
+		n := p.newNode(OpCast, t.At, "", p.parseTighterThan(0))
 		p.Expect("AS", "write CAST(card AS VARCHAR)")
 		n.Name = p.castType()
 		p.Expect(")", "write CAST(card AS VARCHAR)")
@@ -449,7 +449,7 @@ func (p *Parser) parseWordOperand(t Token) *Node {
 		const form = "write TIMEZONE('Europe/Berlin', ts)"
 		name := p.parseTimeZone(form)
 		p.Expect(",", form)
-		n := p.node(OpZone, t.At, name, p.expr(0))
+		n := p.newNode(OpZone, t.At, name, p.parseTighterThan(0))
 		p.Expect(")", form)
 		return n
 	case "EXTRACT":
@@ -458,13 +458,13 @@ func (p *Parser) parseWordOperand(t Token) *Node {
 			fail(part.At, "write EXTRACT(HOUR FROM ts)", "EXTRACT takes a part of a time, FROM and the time")
 		}
 		p.Next()
-		n := p.node(OpExtract, t.At, parseTimePart(part), p.expr(0))
+		n := p.newNode(OpExtract, t.At, parseTimePart(part), p.parseTighterThan(0))
 		p.Expect(")", "write EXTRACT(HOUR FROM ts)")
 		return n
 	}
 	f, known := functions[up]
 	if !known {
-		unknownFunction(t, up)
+		failUnknownFunction(t, up)
 	}
 	var args []*Node
 	if !p.Accept(")") {
@@ -477,15 +477,15 @@ func (p *Parser) parseWordOperand(t Token) *Node {
 	if len(args) < f.minArgs || f.maxArgs > 0 && len(args) > f.maxArgs {
 		fail(t.At, "write "+f.form, "%s takes %s, not %d", up, f.describeArgCount(), len(args))
 	}
-	return p.node(OpCall, t.At, up, args...)
+	return p.newNode(OpCall, t.At, up, args...)
 }
 
 // substring reads SUBSTRING(text, 1, 3) and SUBSTRING(text FROM 1 FOR 3).
 func (p *Parser) substring() []*Node {
-	args := []*Node{p.expr(0)}
+	args := []*Node{p.parseTighterThan(0)}
 	for _, word := range []string{"FROM", "FOR"} {
 		if p.Accept(word) || p.Accept(",") {
-			args = append(args, p.expr(0))
+			args = append(args, p.parseTighterThan(0))
 		}
 	}
 	p.Expect(")", "write SUBSTRING(name, 1, 3)")
@@ -495,26 +495,26 @@ func (p *Parser) substring() []*Node {
 // parseCase parses a CASE expression, in the form CASE WHEN … or CASE x WHEN ….
 func (p *Parser) parseCase(t Token) *Node {
 	const form = "write CASE WHEN amount > 100 THEN 'high' ELSE 'low' END"
-	n := p.node(OpCase, t.At, "")
+	n := p.newNode(OpCase, t.At, "")
 	if !p.Is("WHEN") {
-		n.Op, n.Args = OpCaseOf, []*Node{p.expr(0)}
+		n.Op, n.Args = OpCaseOf, []*Node{p.parseTighterThan(0)}
 	}
 	if !p.Is("WHEN") {
 		fail(p.Peek().At, form, "CASE has no WHEN")
 	}
 	for p.Is("WHEN") {
 		when := p.Next()
-		cond := p.expr(0)
+		cond := p.parseTighterThan(0)
 		if n.Op == OpCaseOf {
-			cond = p.node(OpWhen, when.At, "", cond)
+			cond = p.newNode(OpWhen, when.At, "", cond)
 		}
 		p.Expect("THEN", form)
-		n.Args = append(n.Args, cond, p.expr(0))
+		n.Args = append(n.Args, cond, p.parseTighterThan(0))
 	}
 	if p.Accept("ELSE") {
-		n.Args = append(n.Args, p.expr(0))
+		n.Args = append(n.Args, p.parseTighterThan(0))
 	} else {
-		n.Args = append(n.Args, p.node(OpNull, t.At, ""))
+		n.Args = append(n.Args, p.newNode(OpNull, t.At, ""))
 	}
 	if !p.Accept("END") {
 		fail(p.Peek().At, form, "CASE has no END")

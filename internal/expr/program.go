@@ -66,10 +66,10 @@ func Compile(n *Node, schema *arrow.Schema, rules int) (p *Program, err error) {
 // suggest is set, the error for an unknown column has no remedy, which saves a search of the whole schema.
 func compileWithFiles(n *Node, schema *arrow.Schema, rules int, f *modelFiles, suggest bool) (p *Program, err error) {
 	defer RecoverError(&err)
-	b := builder{schema: schema, files: f, suggest: suggest, p: &Program{node: n, schema: schema, files: f, rules: rules}}
+	b := programBuilder{schema: schema, files: f, suggest: suggest, p: &Program{node: n, schema: schema, files: f, rules: rules}}
 	v := b.compile(n)
 	if v.typ == Null {
-		fail(n.At, "cast it: CAST(NULL AS DOUBLE)", "%s is always null", clip(n.String()))
+		fail(n.At, "cast it: CAST(NULL AS DOUBLE)", "%s is always null", truncateForMessage(n.String()))
 	}
 	b.p.Type, b.p.timeKind, b.p.result = v.typ, v.timeKind, v.reg
 	for _, in := range b.p.inputs {

@@ -125,7 +125,7 @@ func nullNonFinite(z []float64, null []uint8) {
 	}
 }
 
-func mapNums(x, to int, f func(float64) float64) step {
+func mapFloatsStep(x, to int, f func(float64) float64) step {
 	return func(e *Evaluator) {
 		v, z, null := prepareUnary(e, x, to, numsOf, numsOf)
 		for i := range z {
@@ -139,7 +139,7 @@ var numberFunctions = map[string]func(float64) float64{
 	"ABS": math.Abs, "LN": kernel.Log, "EXP": kernel.Exp, "SQRT": math.Sqrt, "FLOOR": math.Floor, "CEIL": math.Ceil,
 }
 
-func arithmetic(x, y, to int, op Op) step {
+func arithmeticStep(x, y, to int, op Op) step {
 	return func(e *Evaluator) {
 		a, b, z, null := prepareBinary(e, x, y, to, numsOf, numsOf)
 		switch op {
@@ -268,8 +268,8 @@ func absInts(x, to int) step {
 	}
 }
 
-// mapInts2 returns a step that applies f to two integer registers. f reports whether its result fits.
-func mapInts2(x, y, to int, f func(x, y int64) (int64, bool)) step {
+// binaryIntStep returns a step that applies f to two integer registers. f reports whether its result fits.
+func binaryIntStep(x, y, to int, f func(x, y int64) (int64, bool)) step {
 	return func(e *Evaluator) {
 		a, b, z, null := prepareBinary(e, x, y, to, intsOf, intsOf)
 		for i := range z {
@@ -343,7 +343,7 @@ func boolToByte(b bool) uint8 {
 	return 0
 }
 
-func not(x, to int) step {
+func notStep(x, to int) step {
 	return func(e *Evaluator) {
 		v, z, _ := prepareUnary(e, x, to, bitsOf, bitsOf)
 		for i := range z {
@@ -352,9 +352,9 @@ func not(x, to int) step {
 	}
 }
 
-// logic returns a step for AND or OR, with SQL's three-valued logic. An operand that decides the result does so even if
+// andOrStep returns a step for AND or OR, with SQL's three-valued logic. An operand that decides the result does so even if
 // the other is null. Otherwise a null operand gives null.
-func logic(x, y, to int, or bool) step {
+func andOrStep(x, y, to int, or bool) step {
 	decides := boolToByte(or)
 	return func(e *Evaluator) {
 		a, b, z, null := prepareBinary(e, x, y, to, bitsOf, bitsOf)

@@ -34,7 +34,7 @@ func tenFeatures(t testing.TB, n int) (*Plan, arrow.RecordBatch, *State) {
 	for range (1000 + n - 1) / n {
 		learn(t, p, st, rows)
 	}
-	if !p.SparseFrozen(st) {
+	if !p.SparseIDsAreFinal(st) {
 		t.Fatal("not frozen")
 	}
 	return p, rows, st
@@ -59,7 +59,7 @@ func step(t testing.TB, p *Plan, w *Workspace, in *engine.Inputs, rows arrow.Rec
 		err = p.Labels(in, rows)
 	}
 	if err == nil {
-		buf, err = p.AppendDelta(buf[:0], w, rows)
+		buf, err = p.AppendStateDelta(buf[:0], w, rows)
 	}
 	if err == nil {
 		err = home.Merge(buf)

@@ -36,27 +36,27 @@ func (p *Plan) addAttentionFields(s *tidemill.Spec, byName map[string]int) {
 		at := byName[name]
 		p.fields[at].repeats = true
 		p.shape.Attended = append(p.shape.Attended, engine.AttentionField{Field: at, Target: byName[f.MultiHot.Attend], Strength: len(p.fields), Max: p.fields[at].max})
-		p.fields = append(p.fields, field{name: name + strengthSuffix, role: roleConstant, col: -1, seed: specialID(seedOf(name), tagStrength)})
+		p.fields = append(p.fields, sparseField{name: name + strengthSuffix, role: roleConstant, col: -1, seed: specialID(featureHashSeed(name), tagStrength)})
 	}
 }
 
-// attention validates a feature's multi_hot.attend setting. The setting must name a feature with one category per row,
+// checkAttention validates a feature's multi_hot.attend setting. The setting must name a feature with one category per row,
 // and the architecture must have embeddings.
-func (c *checker) attention(path string, f *tidemill.FeatureSpec, roles map[string]inputKind, names []string) {
+func (c *specChecker) checkAttention(path string, f *tidemill.FeatureSpec, roles map[string]inputKind, names []string) {
 	if f.MultiHot == nil || f.MultiHot.Attend == "" {
 		return
 	}
 	at, target, kind := path+".multi_hot.attend", f.MultiHot.Attend, c.s.Architecture.Kind
 	switch r, ok := roles[target]; {
 	case !ok:
-		c.add(at, suggestName(target, names), "attention to unknown feature %q", target)
+		c.addProblem(at, suggestName(target, names), "attention to unknown feature %q", target)
 	case r == roleDense:
-		c.add(at, "add hash: {} to it", "feature %q is a number, and attention needs a category", target)
+		c.addProblem(at, "add hash: {} to it", "feature %q is a number, and attention needs a category", target)
 	case r == roleMulti || r == roleCross:
-		c.add(at, "name the candidate, a feature with one value in each row", "feature %q is a list or a cross", target)
+		c.addProblem(at, "name the candidate, a feature with one value in each row", "feature %q is a list or a cross", target)
 	}
 	if kind != "" && !engine.HasEmbeddings(kind) {
-		c.add(at, "use kind fm, mlp, wide_deep, deepfm, dlrm or dcn", "attention is not available in architecture %s", kind)
+		c.addProblem(at, "use kind fm, mlp, wide_deep, deepfm, dlrm or dcn", "attention is not available in architecture %s", kind)
 	}
 }
 
@@ -67,9 +67,9 @@ type idSpace struct {
 	buckets uint64
 }
 
-// sharedIDs validates the features that share embeddings: those with an "ids" setting in the spec, and those that such
+// checkSharedIDs validates the features that share embeddings: those with an "ids" setting in the spec, and those that such
 // a setting names.
-func (c *checker) sharedIDs(roles map[string]inputKind) {
+func (c *specChecker) checkSharedIDs(roles map[string]inputKind) {
 	shared := map[string]bool{}
 	for i := range c.s.Features {
 		shared[c.s.Features[i].IDs] = true
@@ -83,10 +83,10 @@ func (c *checker) sharedIDs(roles map[string]inputKind) {
 		case f.IDs == "" && (ids == "" || !shared[ids] || r == roleDense || r == roleUnknown):
 			continue
 		case f.IDs != "" && kind == tidemill.Auto:
-			c.add(at, "use a kind such as deepfm", "architecture auto has no embeddings to share")
+			c.addProblem(at, "use a kind such as deepfm", "architecture auto has no embeddings to share")
 			continue
 		case r == roleDense || r == roleBucket || len(f.Cross) > 0 || f.Part != "":
-			c.add(at, "use hash, vocabulary or multi_hot, or another name", "feature %q cannot share the ids %q, because its ids are not the values of a column", name, ids)
+			c.addProblem(at, "use hash, vocabulary or multi_hot, or another name", "feature %q cannot share the ids %q, because its ids are not the values of a column", name, ids)
 			continue
 		}
 		own := idSpace{feature: name, values: c.hashedValueKind(f)}
@@ -97,16 +97,16 @@ func (c *checker) sharedIDs(roles map[string]inputKind) {
 		case !ok:
 			spaces[ids] = own
 		case own.buckets != other.buckets:
-			c.add(at, "give both the same hash.buckets", "features %q and %q share ids, and hash to different numbers of buckets", other.feature, name)
+			c.addProblem(at, "give both the same hash.buckets", "features %q and %q share ids, and hash to different numbers of buckets", other.feature, name)
 		case own.values != other.values && own.values != "" && other.values != "":
-			c.add(at, "give both columns the same type; a column of the job can convert one, as in CAST(item AS VARCHAR)",
+			c.addProblem(at, "give both columns the same type; a column of the job can convert one, as in CAST(item AS VARCHAR)",
 				"features %q and %q share ids, and no value would match: one holds %s and the other %s", other.feature, name, other.values, own.values)
 		}
 	}
 }
 
 // hashedValueKind returns the kind of values that a feature hashes, or "" if its column is unknown.
-func (c *checker) hashedValueKind(f *tidemill.FeatureSpec) string {
+func (c *specChecker) hashedValueKind(f *tidemill.FeatureSpec) string {
 	if c.schema == nil {
 		return ""
 	}
@@ -115,8 +115,8 @@ func (c *checker) hashedValueKind(f *tidemill.FeatureSpec) string {
 		return ""
 	}
 	t := c.schema.Field(i).Type
-	if classOf(t) == classList {
+	if typeClassOf(t) == classList {
 		t = t.(arrow.ListLikeType).Elem()
 	}
-	return classNames[classOf(t)]
+	return classNames[typeClassOf(t)]
 }

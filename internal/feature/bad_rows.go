@@ -39,9 +39,9 @@ func (p *Plan) Check(rows arrow.RecordBatch, training bool) []BadRow {
 	if training { // Check first for rows that the job excludes or skips, because only a row's first reason is kept.
 		bad = p.appendSkippedRows(w.appendExcludedRows(bad, rows), rows)
 	}
-	rows, err := w.bind(p, rows)
+	rows, err := w.computeAndLocateColumns(p, rows)
 	if err != nil {
-		return inOrder(bad)
+		return sortAndDedupBadRows(bad)
 	}
 	for i := range p.columns {
 		c := &p.columns[i]
@@ -77,11 +77,11 @@ func (p *Plan) Check(rows arrow.RecordBatch, training bool) []BadRow {
 		bad = p.checkWeight(bad, w, rows)
 		bad = p.checkTime(bad, rows)
 	}
-	return inOrder(bad)
+	return sortAndDedupBadRows(bad)
 }
 
-// inOrder sorts bad rows, and keeps the first reason for each.
-func inOrder(bad []BadRow) []BadRow {
+// sortAndDedupBadRows sorts bad rows, and keeps the first reason for each.
+func sortAndDedupBadRows(bad []BadRow) []BadRow {
 	if len(bad) > 1 {
 		slices.SortStableFunc(bad, func(a, b BadRow) int { return a.Row - b.Row })
 		bad = slices.CompactFunc(bad, func(a, b BadRow) bool { return a.Row == b.Row })
@@ -146,7 +146,7 @@ func checkText(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
 		return bad
 	}
 	if d, ok := arr.(*array.Dictionary); ok {
-		t, err := textsOfData(d.Data().Dictionary())
+		t, err := textReaderOfData(d.Data().Dictionary())
 		if err != nil {
 			return bad
 		}
@@ -164,7 +164,7 @@ func checkText(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
 	if err != nil {
 		return bad
 	}
-	if all, ok := t.allBytes(); ok && ascii(all) {
+	if all, ok := t.allBytes(); ok && isASCII(all) {
 		return bad
 	}
 	for i := range t.n {
@@ -200,7 +200,7 @@ func (p *Plan) checkLabel(bad []BadRow, w *Workspace, rows arrow.RecordBatch) []
 				reason = fmt.Sprintf("label %s is not a finite 32-bit number", formatValue(arr, i))
 			} else if p.label.open != nil {
 				// w.elems still holds the hashes of the labels, from the call to label.read
-				if v, ok := p.label.newClass(arr, i, w.elems[i]); ok {
+				if v, ok := p.label.newClassCandidate(arr, i, w.elems[i]); ok {
 					reason = classes.NewClassReason(p.label.open, v)
 				}
 			}
@@ -251,7 +251,7 @@ func (p *Plan) checkTime(bad []BadRow, rows arrow.RecordBatch) []BadRow {
 func eachText(arr arrow.Array, f func(i int, text []byte)) {
 	bitmap, off := validityBitmap(arr)
 	if d, ok := arr.(*array.Dictionary); ok {
-		t, err := textsOfData(d.Data().Dictionary())
+		t, err := textReaderOfData(d.Data().Dictionary())
 		for i := 0; err == nil && i < d.Len(); i++ {
 			if k := d.GetValueIndex(i); isNotNull(bitmap, off, i) && k < t.n {
 				f(i, t.at(k))

@@ -173,8 +173,8 @@ type quantilePlan struct {
 	rows    int
 }
 
-// appendSamples appends the batch's values for quantile feature i, up to the feature's learn_rows.
-func (p *Plan) appendSamples(dst []byte, w *Workspace, rows arrow.RecordBatch, i, n int) ([]byte, error) {
+// appendQuantileSamples appends the batch's values for quantile feature i, up to the feature's learn_rows.
+func (p *Plan) appendQuantileSamples(dst []byte, w *Workspace, rows arrow.RecordBatch, i, n int) ([]byte, error) {
 	if w.quantileFrozen[i] {
 		return putUint(dst, 0), nil
 	}

@@ -10,9 +10,9 @@ import (
 // after reduction to hash buckets, or after values outside the vocabulary have been merged.
 type categoryEncoder struct {
 	seed    uint64
-	buckets uint64 // number of hash buckets; 0 means that ids keep all 64 bits
-	vocab   *idSet // vocabulary listed in the spec, or nil
-	learned int    // index of the learned vocabulary in the state; -1 if there is none
+	buckets uint64   // number of hash buckets; 0 means that ids keep all 64 bits
+	vocab   *idIndex // vocabulary listed in the spec, or nil
+	learned int      // index of the learned vocabulary in the state; -1 if there is none
 	null    uint64
 	other   uint64
 	unknown uint64
@@ -22,7 +22,7 @@ type categoryEncoder struct {
 	empty    uint64 // id of the empty text if the field treats it as a missing value; otherwise 0
 }
 
-func newCategory(seed uint64) categoryEncoder {
+func newCategoryEncoder(seed uint64) categoryEncoder {
 	return categoryEncoder{
 		seed:    seed,
 		learned: -1,
@@ -71,7 +71,7 @@ func (c *categoryEncoder) hashRawIDs(dst []uint64, w *Workspace, arr arrow.Array
 		}
 		c.nullEmptyTexts(dst)
 	case *array.Dictionary:
-		err := c.rawDictionary(dst, w, a, lo)
+		err := c.hashDictionaryIDs(dst, w, a, lo)
 		c.nullEmptyTexts(dst)
 		return err
 	case *array.Int64:
@@ -126,9 +126,9 @@ func (c *categoryEncoder) hashRawIDs(dst []uint64, w *Workspace, arr arrow.Array
 	return nil
 }
 
-// emptyIsMissing makes the field treat an empty text as null, as an empty cell of a file is. A missing value then means
+// treatEmptyTextAsNull makes the field treat an empty text as null, as an empty cell of a file is. A missing value then means
 // the same in a stream, a request and a file. It does nothing if the vocabulary lists the empty text.
-func (f *field) emptyIsMissing() {
+func (f *sparseField) treatEmptyTextAsNull() {
 	if f.role == roleBucket || f.role == roleCross || f.role == roleConstant || f.part != "" {
 		return
 	}
@@ -149,11 +149,11 @@ func (c *categoryEncoder) nullEmptyTexts(ids []uint64) {
 	}
 }
 
-// rawDictionary implements raw for dictionary-encoded text. If the dictionary has no more entries than there are rows,
+// hashDictionaryIDs implements raw for dictionary-encoded text. If the dictionary has no more entries than there are rows,
 // it is hashed once. Otherwise, as for a few rows of a large table, only the used entries are hashed.
-func (c *categoryEncoder) rawDictionary(dst []uint64, w *Workspace, a *array.Dictionary, lo int) error {
+func (c *categoryEncoder) hashDictionaryIDs(dst []uint64, w *Workspace, a *array.Dictionary, lo int) error {
 	d := a.Data().Dictionary()
-	t, err := textsOfData(d)
+	t, err := textReaderOfData(d)
 	if err != nil {
 		return err
 	}

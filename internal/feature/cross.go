@@ -19,7 +19,7 @@ func cross(out *fieldIDs, w *Workspace, seed uint64, n int, parts []int) {
 		for _, p := range parts {
 			src := w.fields[p].ids[:len(dst)]
 			for i, id := range src {
-				dst[i] = crossStep(dst[i], id)
+				dst[i] = mixCrossedID(dst[i], id)
 			}
 		}
 		return
@@ -40,7 +40,7 @@ func cross(out *fieldIDs, w *Workspace, seed uint64, n int, parts []int) {
 					if len(next) == maxCross {
 						break
 					}
-					next = append(next, crossStep(h, id))
+					next = append(next, mixCrossedID(h, id))
 				}
 			}
 			cur, next = next, cur

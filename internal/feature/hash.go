@@ -24,8 +24,8 @@ const (
 	tagStrength = 0xc4ceb9fe1a85ec53 // the strength of an attended feature's match
 )
 
-// seedOf is the seed of the feature called name.
-func seedOf(name string) uint64 { return xxh3.HashString(name) }
+// featureHashSeed is the seed of the feature called name.
+func featureHashSeed(name string) uint64 { return xxh3.HashString(name) }
 
 // hashNumber returns the id of the canonical number c under seed. For one seed, distinct numbers never collide.
 func hashNumber(seed, c uint64) uint64 { return tidemill.Mix(seed + c*golden) }
@@ -42,9 +42,9 @@ func hashBucketID(seed, h, n uint64) uint64 {
 	return hashNumber(seed, k)
 }
 
-// crossStep mixes the id of the next crossed field into h, the hash of a feature cross. The order of the fields
+// mixCrossedID mixes the id of the next crossed field into h, the hash of a feature cross. The order of the fields
 // matters.
-func crossStep(h, id uint64) uint64 { return tidemill.Mix(h*golden + id) }
+func mixCrossedID(h, id uint64) uint64 { return tidemill.Mix(h*golden + id) }
 
 // canonUint and canonFloat give the canonical form of a number: equal values have equal
 // forms, whatever the column's type. Integers in [-2⁶³, 2⁶³) are their two's complement.
@@ -69,8 +69,8 @@ func canonFloat(x float64) uint64 {
 	return tidemill.Mix(math.Float64bits(x) ^ tagFloat)
 }
 
-// canonText reads a number written in a spec and gives its canonical form.
-func canonText(s string) (uint64, bool) {
+// canonNumberFromText reads a number written in a spec and gives its canonical form.
+func canonNumberFromText(s string) (uint64, bool) {
 	if i, err := strconv.ParseInt(s, 10, 64); err == nil {
 		return uint64(i), true
 	}
@@ -84,9 +84,9 @@ func canonText(s string) (uint64, bool) {
 	return canonFloat(f), true
 }
 
-// idSet maps ids to small integers. It uses linear probing in a power-of-two array that is at most half full. The zero
+// idIndex maps ids to small integers. It uses linear probing in a power-of-two array that is at most half full. The zero
 // value holds nothing. Id 0 marks a free slot, so it is stored separately.
-type idSet struct {
+type idIndex struct {
 	keys []uint64
 	vals []int32
 	mask uint64
@@ -94,9 +94,9 @@ type idSet struct {
 	zero int32 // value stored for id 0, or -1 if that id is absent
 }
 
-// newIDSet returns a set that maps each id to its position in ids. For duplicates, the first position wins.
-func newIDSet(ids []uint64) *idSet {
-	s := &idSet{zero: -1}
+// newIDIndex returns a set that maps each id to its position in ids. For duplicates, the first position wins.
+func newIDIndex(ids []uint64) *idIndex {
+	s := &idIndex{zero: -1}
 	size := 8
 	for size < 2*len(ids)+2 {
 		size *= 2
@@ -108,7 +108,7 @@ func newIDSet(ids []uint64) *idSet {
 	return s
 }
 
-func (s *idSet) put(id uint64, v int32) {
+func (s *idIndex) put(id uint64, v int32) {
 	if id == 0 {
 		if s.zero < 0 {
 			s.zero = v
@@ -129,7 +129,7 @@ func (s *idSet) put(id uint64, v int32) {
 }
 
 // get returns the value of id, or -1.
-func (s *idSet) get(id uint64) int32 {
+func (s *idIndex) get(id uint64) int32 {
 	if id == 0 {
 		return s.zero
 	}

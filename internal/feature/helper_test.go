@@ -84,7 +84,7 @@ func one(t testing.TB, in *engine.Inputs, row, field int) uint64 {
 // learn merges the delta of rows into st.
 func learn(t testing.TB, p *Plan, st *State, rows arrow.RecordBatch) {
 	t.Helper()
-	delta, err := p.AppendDelta(nil, p.NewWorkspace(), rows)
+	delta, err := p.AppendStateDelta(nil, p.NewWorkspace(), rows)
 	if err != nil {
 		t.Fatal(err)
 	}

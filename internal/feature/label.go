@@ -25,7 +25,7 @@ type labelEncoder struct {
 	atLeast *float64
 	offset  float64
 	categoryEncoder
-	values *idSet    // maps the raw id of each listed value to the index of its numeric label
+	values *idIndex  // maps the raw id of each listed value to the index of its numeric label
 	class  []float32 // numeric label of each listed value
 	rest   float32   // numeric label of all unlisted values; NaN if they are invalid
 	other  string    // description of an unlisted value, for error messages
@@ -49,7 +49,7 @@ func canonLabel(v string, cl typeClass) (uint64, bool) {
 		}
 		return 0, true
 	}
-	n, ok := canonText(v)
+	n, ok := canonNumberFromText(v)
 	if ok && (cl == classInt || cl == classTime) {
 		// A fraction can never occur in an integer column.
 		f, err := strconv.ParseFloat(v, 64)
@@ -60,20 +60,20 @@ func canonLabel(v string, cl typeClass) (uint64, bool) {
 
 // labelID returns the raw id under seed that the spec value v would have in a column of type t.
 func labelID(v string, seed uint64, t arrow.DataType) (uint64, bool) {
-	switch cl := classOf(t); cl {
+	switch cl := typeClassOf(t); cl {
 	case classText:
 		return hashText(seed, []byte(v)), true
 	case classFloat:
 		f, err := strconv.ParseFloat(v, 64)
-		return hashNumber(seed, canonFloat(asStored(f, t))), err == nil && finite(f)
+		return hashNumber(seed, canonFloat(roundToColumnPrecision(f, t))), err == nil && finite(f)
 	default:
 		n, ok := canonLabel(v, cl)
 		return hashNumber(seed, n), ok
 	}
 }
 
-// asStored rounds f to the precision of a column of type t. For example, 0.1 differs between float32 and float64.
-func asStored(f float64, t arrow.DataType) float64 {
+// roundToColumnPrecision rounds f to the precision of a column of type t. For example, 0.1 differs between float32 and float64.
+func roundToColumnPrecision(f float64, t arrow.DataType) float64 {
 	if t.ID() == arrow.FLOAT32 {
 		return float64(float32(f))
 	}
@@ -81,9 +81,9 @@ func asStored(f float64, t arrow.DataType) float64 {
 }
 
 func compileLabel(s *tidemill.LabelSpec, t arrow.DataType) labelEncoder {
-	l := labelEncoder{kind: s.Type, offset: s.Offset, categoryEncoder: newCategory(seedOf("label")), rest: float32(math.NaN()), skip: s.Missing == tidemill.MissingSkip}
+	l := labelEncoder{kind: s.Type, offset: s.Offset, categoryEncoder: newCategoryEncoder(featureHashSeed("label")), rest: float32(math.NaN()), skip: s.Missing == tidemill.MissingSkip}
 	if s.AtLeast != nil {
-		least := asStored(*s.AtLeast, t)
+		least := roundToColumnPrecision(*s.AtLeast, t)
 		l.atLeast = &least
 	}
 	if l.kind == "" {
@@ -123,7 +123,7 @@ func compileLabel(s *tidemill.LabelSpec, t arrow.DataType) labelEncoder {
 			l.rest = 1
 		}
 	}
-	l.values = newIDSet(ids)
+	l.values = newIDIndex(ids)
 	return l
 }
 
@@ -176,7 +176,7 @@ func (l *labelEncoder) read(dst []float32, w *Workspace, arr arrow.Array) error 
 func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 	in.Times = in.Times[:0]
 	if p.timed {
-		in.Times = p.Times(in.Times, rows)
+		in.Times = p.RowEventTimes(in.Times, rows)
 	}
 	w := p.borrowWorkspace()
 	defer p.pool.Put(w)
@@ -236,18 +236,18 @@ func (l *labelEncoder) isMissing(arr arrow.Array, i int) bool {
 	return !isNotNull(bitmap, off, i) || tidemill.NoLabel(arr.ValueStr(i))
 }
 
-// newClass returns the label in row i of arr, and whether it can be added as a class. The caller passes the label's
+// newClassCandidate returns the label in row i of arr, and whether it can be added as a class. The caller passes the label's
 // hash, and has checked that it is not a known class.
-func (l *labelEncoder) newClass(arr arrow.Array, i int, id uint64) (string, bool) {
+func (l *labelEncoder) newClassCandidate(arr arrow.Array, i int, id uint64) (string, bool) {
 	v := textAt(arr, i)
 	listed, ok := labelID(v, l.seed, l.typ)
-	return v, ok && listed == id && classes.CanName(v)
+	return v, ok && listed == id && classes.IsValidName(v)
 }
 
 // textAt returns row i of arr, which is not null, as text.
 func textAt(arr arrow.Array, i int) string {
 	if d, ok := arr.(*array.Dictionary); ok {
-		if t, err := textsOfData(d.Data().Dictionary()); err == nil && d.GetValueIndex(i) < t.n {
+		if t, err := textReaderOfData(d.Data().Dictionary()); err == nil && d.GetValueIndex(i) < t.n {
 			return string(t.at(d.GetValueIndex(i)))
 		}
 	}

@@ -15,9 +15,9 @@ type LabelReader struct {
 	column string
 }
 
-// NewTruth returns a LabelReader for rows with the given schema. The schema must have the label column, or the columns from
+// NewLabelReader returns a LabelReader for rows with the given schema. The schema must have the label column, or the columns from
 // which the label is computed.
-func NewTruth(s *tidemill.Spec, schema *arrow.Schema) (*LabelReader, error) {
+func NewLabelReader(s *tidemill.Spec, schema *arrow.Schema) (*LabelReader, error) {
 	p := &Plan{weight: -1, time: -1, topic: schema, computed: expr.CompileValid(s, schema)}
 	schema = p.computed.Schema(schema)
 	at := findColumn(schema, s.Label.Column, 0)

@@ -40,21 +40,21 @@ func startsFromLabelStats(s *tidemill.Spec) bool {
 // StartsFromLabelStats reports whether the plan's models are initialized from label statistics (engine.BaselineStartModel).
 func (p *Plan) StartsFromLabelStats() bool { return p.starts }
 
-// classes returns the number of per-class counts in the label statistics.
-func (p *Plan) classes() int {
+// classCount returns the number of per-class counts in the label statistics.
+func (p *Plan) classCount() int {
 	if p.starts && p.label.kind == tidemill.Multiclass {
 		return p.shape.Outputs
 	}
 	return 0
 }
 
-// appendLabels appends the label statistics of one batch.
-func (p *Plan) appendLabels(dst []byte, w *Workspace, in *engine.Inputs) []byte {
+// appendBatchLabelStats appends the label statistics of one batch.
+func (p *Plan) appendBatchLabelStats(dst []byte, w *Workspace, in *engine.Inputs) []byte {
 	x := grow(&w.x, len(in.Labels))
 	for i, y := range in.Labels {
 		x[i] = float64(y)
 	}
-	l := labelStats{moments: momentsOf(x, in.Weights, nil, 0), counts: grow(&w.counts, p.classes())}
+	l := labelStats{moments: momentsOf(x, in.Weights, nil, 0), counts: grow(&w.counts, p.classCount())}
 	clear(l.counts)
 	if len(l.counts) > 0 {
 		for i, y := range in.Labels {
@@ -65,10 +65,10 @@ func (p *Plan) appendLabels(dst []byte, w *Workspace, in *engine.Inputs) []byte 
 			l.counts[int(y)] += weight
 		}
 	}
-	return p.putLabels(dst, &l)
+	return p.putLabelStats(dst, &l)
 }
 
-func (p *Plan) putLabels(dst []byte, l *labelStats) []byte {
+func (p *Plan) putLabelStats(dst []byte, l *labelStats) []byte {
 	dst = p.putMoments(dst, &l.moments)
 	for _, n := range l.counts {
 		dst = putFloat(dst, n)
@@ -76,12 +76,12 @@ func (p *Plan) putLabels(dst []byte, l *labelStats) []byte {
 	return dst
 }
 
-// labelStats decodes the output of putLabels. It stores the class counts in counts.
-func (r *reader) labelStats(counts []float64) labelStats {
+// labelStats decodes the output of putLabelStats. It stores the class counts in counts.
+func (r *stateDecoder) labelStats(counts []float64) labelStats {
 	l := labelStats{r.moments(true), counts}
 	for k := range counts {
 		if counts[k] = r.float(); counts[k] < 0 && r.err == nil {
-			r.err = corrupt("a class has the negative weight %v", counts[k])
+			r.err = corruptStateError("a class has the negative weight %v", counts[k])
 		}
 	}
 	return l

@@ -67,8 +67,8 @@ func (l *listReader) at(i int) (lo, hi int) {
 	return i * l.width, (i + 1) * l.width
 }
 
-// allEqual reports whether the first n rows, at least two, hold the same list. It recognises text and 64-bit integers without nulls.
-func (l *listReader) allEqual(n int) bool {
+// allRowsHaveSameList reports whether the first n rows, at least two, hold the same list. It recognises text and 64-bit integers without nulls.
+func (l *listReader) allRowsHaveSameList(n int) bool {
 	first, second := l.at(0)
 	width := second - first
 	if bitmap, _ := validityBitmap(l.child); n < 2 || width == 0 || bitmap != nil {
@@ -113,7 +113,7 @@ func (m *multiHotEncoder) hashRawIDs(out *fieldIDs, w *Workspace, arr arrow.Arra
 		rows := n
 		// Hash only the first list if all rows have the same one. That is common when one user's history is sent with
 		// many candidates.
-		if bitmap == nil && l.allEqual(n) {
+		if bitmap == nil && l.allRowsHaveSameList(n) {
 			_, hi = l.at(0)
 			rows = 1
 		}
@@ -142,7 +142,7 @@ func (m *multiHotEncoder) hashRawIDs(out *fieldIDs, w *Workspace, arr arrow.Arra
 		return nil
 	}
 	if d, ok := arr.(*array.Dictionary); ok {
-		t, err := textsOfData(d.Data().Dictionary())
+		t, err := textReaderOfData(d.Data().Dictionary())
 		if err != nil {
 			return err
 		}
@@ -159,7 +159,7 @@ func (m *multiHotEncoder) hashRawIDs(out *fieldIDs, w *Workspace, arr arrow.Arra
 			} else if valid != nil && bitutil.BitIsNotSet(valid, t.off+k) {
 				out.ids = append(out.ids, m.null)
 			} else {
-				out.ids = m.split(out.ids, t.at(k))
+				out.ids = m.appendSplitTextIDs(out.ids, t.at(k))
 			}
 			out.offs = append(out.offs, int32(len(out.ids)))
 		}
@@ -173,15 +173,15 @@ func (m *multiHotEncoder) hashRawIDs(out *fieldIDs, w *Workspace, arr arrow.Arra
 		if bitmap != nil && bitutil.BitIsNotSet(bitmap, off+i) {
 			out.ids = append(out.ids, m.null)
 		} else {
-			out.ids = m.split(out.ids, t.at(i))
+			out.ids = m.appendSplitTextIDs(out.ids, t.at(i))
 		}
 		out.offs = append(out.offs, int32(len(out.ids)))
 	}
 	return nil
 }
 
-// split appends the raw ids of the non-empty parts of text.
-func (m *multiHotEncoder) split(ids []uint64, text []byte) []uint64 {
+// appendSplitTextIDs appends the raw ids of the non-empty parts of text.
+func (m *multiHotEncoder) appendSplitTextIDs(ids []uint64, text []byte) []uint64 {
 	if m.composed {
 		text = toNFC(text)
 	}

@@ -29,7 +29,7 @@ func TestWordsOfText(t *testing.T) {
 		in := inputs(t, p, batch(t, schema, `{"w":`+text+`}`), nil)
 		var ids []uint64
 		for _, w := range want {
-			ids = append(ids, hashText(seedOf("w"), []byte(w)))
+			ids = append(ids, hashText(featureHashSeed("w"), []byte(w)))
 		}
 		if got := at(in, 0, 0); !slices.Equal(got, ids) {
 			t.Errorf("%s: ids %x, want those of %q", text, got, want)
@@ -61,11 +61,11 @@ func TestMultiHotAndCross(t *testing.T) {
 	sub := rows.NewSlice(1, 5)
 	defer sub.Release()
 	in := inputs(t, p, sub, nil)
-	w := func(s string) uint64 { return hashText(seedOf("w"), []byte(s)) }
-	l := func(s string) uint64 { return hashText(seedOf("l"), []byte(s)) }
-	n := func(f string, x uint64) uint64 { return hashNumber(seedOf(f), x) }
-	null := func(f string) uint64 { return specialID(seedOf(f), tagNull) }
-	other := specialID(seedOf("l"), tagOther)
+	w := func(s string) uint64 { return hashText(featureHashSeed("w"), []byte(s)) }
+	l := func(s string) uint64 { return hashText(featureHashSeed("l"), []byte(s)) }
+	n := func(f string, x uint64) uint64 { return hashNumber(featureHashSeed(f), x) }
+	null := func(f string) uint64 { return specialID(featureHashSeed(f), tagNull) }
+	other := specialID(featureHashSeed("l"), tagOther)
 	want := [][][]uint64{
 		{{w("a"), w("b"), w("c")}, {l("x"), other}, {n("fix", 1), n("fix", 2)}},
 		{{null("w")}, {null("l")}, {null("fix")}},
@@ -84,9 +84,9 @@ func TestMultiHotAndCross(t *testing.T) {
 			t.Errorf("row %d: the cross has %d ids, want %d", i, got, count)
 		}
 	}
-	seed := specialID(seedOf("w_x_c_x_l"), tagCross)
-	q := hashText(seedOf("c"), []byte("q"))
-	if first := crossStep(crossStep(crossStep(seed, w("a")), q), l("x")); at(in, 0, 4)[0] != first {
+	seed := specialID(featureHashSeed("w_x_c_x_l"), tagCross)
+	q := hashText(featureHashSeed("c"), []byte("q"))
+	if first := mixCrossedID(mixCrossedID(mixCrossedID(seed, w("a")), q), l("x")); at(in, 0, 4)[0] != first {
 		t.Error("the first combination is not of the first parts")
 	}
 	if slices.Equal(at(in, 0, 5), at(in, 0, 6)) {
@@ -104,7 +104,7 @@ func TestMultiHotAndCross(t *testing.T) {
 		tidemill.FeatureSpec{Name: "x", Cross: []string{"a", "b"}}), schema)
 	in = inputs(t, p, batch(t, schema, fmt.Sprintf(`{"a":%q}`, strings.Join(long, " "))), nil)
 	x := at(in, 0, 2)
-	if len(x) != maxCross || x[41] != crossStep(crossStep(specialID(seedOf("x"), tagCross), at(in, 0, 0)[1]), at(in, 0, 1)[1]) {
+	if len(x) != maxCross || x[41] != mixCrossedID(mixCrossedID(specialID(featureHashSeed("x"), tagCross), at(in, 0, 0)[1]), at(in, 0, 1)[1]) {
 		t.Errorf("%d combinations", len(x))
 	}
 }

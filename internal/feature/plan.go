@@ -33,19 +33,19 @@ type Plan struct {
 	columns  []planColumn   // columns that the plan reads, including computed columns
 	used     map[string]int // index into columns, keyed by column name
 	dense    []numberTransform
-	fields   []field
+	fields   []sparseField
 
 	denseNames        []string // name of each dense number
 	standardizedNames []string // feature name of each standardized number
 
 	shape  engine.Shape
 	label  labelEncoder
-	weight int         // index of the weight column in columns, or -1
-	time   int         // index of the event-time column in columns, or -1
-	timed  bool        // true if the engine needs the examples' event times
-	clock  *zone.Clock // the job's time zone
-	from   time.Time   // value of stream.from_event_time; zero if the spec does not set it
-	dedup  bool        // true if the job skips duplicate rows
+	weight int             // index of the weight column in columns, or -1
+	time   int             // index of the event-time column in columns, or -1
+	timed  bool            // true if the engine needs the examples' event times
+	clock  *zone.Converter // the job's time zone
+	from   time.Time       // value of stream.from_event_time; zero if the spec does not set it
+	dedup  bool            // true if the job skips duplicate rows
 
 	// The transforms that learn from rows, in feature order.
 	standardized []numberTransform // standardized numbers, indexed by number.moments
@@ -71,13 +71,13 @@ type planColumn struct {
 	// bounded is set if the column's values must fit a float32, because a feature uses them without clip or log1p. A
 	// larger value then makes the row bad.
 	bounded bool
-	clock   *zone.Clock // time zone of the column's local times; nil if they are in UTC or the column has no local times
-	local   bool        // true if the column's times were written without a zone
-	length  int         // number of elements per row for a vector; 0 for other columns
+	clock   *zone.Converter // time zone of the column's local times; nil if they are in UTC or the column has no local times
+	local   bool            // true if the column's times were written without a zone
+	length  int             // number of elements per row for a vector; 0 for other columns
 }
 
-// field is one sparse field.
-type field struct {
+// sparseField is one sparse field.
+type sparseField struct {
 	name string
 	role inputKind
 	col  int    // index in Plan.columns; -1 for a cross or a constant
@@ -90,7 +90,7 @@ type field struct {
 
 	multiHotEncoder // settings that turn values into ids; a field with one category per row uses only multi.category
 	part            string
-	clock           *zone.Clock // time zone in which the part of a time, such as its hour, is extracted
+	clock           *zone.Converter // time zone in which the part of a time, such as its hour, is extracted
 
 	parts []int // for roleCross, the indices of the crossed fields in Plan.fields
 }
@@ -124,18 +124,18 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 	byName := make(map[string]int)
 	for _, f := range WithImpliedFeatures(s) { // f is a copy, so that the spec is not modified
 		f.Bucketize, f.Vocabulary, f.MultiHot = clone(f.Bucketize), clone(f.Vocabulary), clone(f.MultiHot)
-		Defaults(&f)
+		SetDefaults(&f)
 		if v := f.Vocabulary; v != nil && edition.ComposedAccents.In(s.Rules) {
 			v.Values = slices.Clone(v.Values)
 			for k, w := range v.Values {
 				v.Values[k] = string(toNFC([]byte(w)))
 			}
 		}
-		p.add(schema, &f, byName)
+		p.compileFeature(schema, &f, byName)
 	}
 	for i := range s.Features {
 		f := s.Features[i]
-		Defaults(&f)
+		SetDefaults(&f)
 		for _, part := range f.Cross {
 			x := &p.fields[byName[f.Name]]
 			x.parts = append(x.parts, byName[part])
@@ -154,12 +154,12 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 	}
 	if edition.EmptyIsMissing.In(s.Rules) {
 		for i := range p.fields {
-			p.fields[i].emptyIsMissing()
+			p.fields[i].treatEmptyTextAsNull()
 		}
 	}
 	p.starts = startsFromLabelStats(s)
 	p.weighs = p.starts && p.weight >= 0
-	p.fingerprint = p.learnedFingerprint(s)
+	p.fingerprint = p.stateSettingsHash(s)
 	return p, nil
 }
 
@@ -182,7 +182,7 @@ func (p *Plan) ensureColumn(schema *arrow.Schema, name string) int {
 	p.used[name] = len(p.columns)
 	hint := findColumn(schema, name, 0)
 	t := schema.Field(hint).Type
-	c := planColumn{Column: Column{Name: name, Type: t}, hint: hint, class: classOf(t), utf8: isUTF8(t)}
+	c := planColumn{Column: Column{Name: name, Type: t}, hint: hint, class: typeClassOf(t), utf8: isUTF8(t)}
 	if c.local = zone.IsLocal(schema.Field(hint)); c.local || c.class == classText {
 		c.clock = p.clock
 	}
@@ -190,9 +190,9 @@ func (p *Plan) ensureColumn(schema *arrow.Schema, name string) int {
 	return len(p.columns) - 1
 }
 
-// add compiles one feature whose defaults are filled in.
-func (p *Plan) add(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[string]int) {
-	fd := field{name: f.Name, col: -1, learn: -1, seed: seedOf(cmp.Or(f.IDs, f.Name))}
+// compileFeature compiles one feature whose defaults are filled in.
+func (p *Plan) compileFeature(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[string]int) {
+	fd := sparseField{name: f.Name, col: -1, learn: -1, seed: featureHashSeed(cmp.Or(f.IDs, f.Name))}
 	fd.categoryEncoder.learned, fd.moments = -1, -1
 	if len(f.Cross) > 0 {
 		fd.role, fd.seed = roleCross, specialID(fd.seed, tagCross)
@@ -206,7 +206,7 @@ func (p *Plan) add(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[str
 	fd.role = inputKindOf(f, c.class)
 	switch fd.role {
 	case roleDense:
-		n, name := newNumber(f, fd.col), f.Name
+		n, name := newNumberTransform(f, fd.col), f.Name
 		if n.blanks = p.blanks; n.blanks && f.Impute == nil {
 			n.impute = math.NaN()
 		}
@@ -223,8 +223,8 @@ func (p *Plan) add(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[str
 		return
 	case roleBucket:
 		// a bucketized field uses this only for the ids of nulls and of values whose buckets are not learned yet
-		fd.categoryEncoder = newCategory(fd.seed)
-		fd.numberTransform = newNumber(f, fd.col)
+		fd.categoryEncoder = newCategoryEncoder(fd.seed)
+		fd.numberTransform = newNumberTransform(f, fd.col)
 		if f.Standardize != nil {
 			p.assignMoments(&fd.numberTransform, f.Name)
 			c.bounded = c.bounded || !fd.numberTransform.bounded
@@ -238,7 +238,7 @@ func (p *Plan) add(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[str
 		}
 	default:
 		c.text = c.text || c.utf8
-		fd.categoryEncoder = newCategory(fd.seed)
+		fd.categoryEncoder = newCategoryEncoder(fd.seed)
 		fd.part, fd.clock = f.Part, p.clock
 		if f.Zone != "" {
 			fd.clock, _ = zone.New(f.Zone)
@@ -266,12 +266,12 @@ func (p *Plan) assignMoments(n *numberTransform, name string) {
 	p.standardized, p.standardizedNames = append(p.standardized, *n), append(p.standardizedNames, name)
 }
 
-// learnedFingerprint hashes all settings that determine the meaning of the learned state.
-func (p *Plan) learnedFingerprint(s *tidemill.Spec) uint64 {
+// stateSettingsHash hashes all settings that determine the meaning of the learned state.
+func (p *Plan) stateSettingsHash(s *tidemill.Spec) uint64 {
 	h, madeOf := xxh3.New(), Expressions(s)
 	_, _ = fmt.Fprintf(h, "tidemill transforms %d %d %d\n", len(p.standardized), len(p.quantiles), len(p.vocabs))
 	if p.starts {
-		_, _ = fmt.Fprintf(h, "labels %s %d %v\n", p.label.kind, p.classes(), p.weighs)
+		_, _ = fmt.Fprintf(h, "labels %s %d %v\n", p.label.kind, p.classCount(), p.weighs)
 	}
 	for i := range s.Features {
 		f := &s.Features[i]
@@ -282,7 +282,7 @@ func (p *Plan) learnedFingerprint(s *tidemill.Spec) uint64 {
 		}
 		d := tidemill.FeatureSpec{Name: f.Name, Column: f.Column, Impute: f.Impute, Clip: f.Clip, Log1p: f.Log1p,
 			Standardize: f.Standardize, Bucketize: clone(f.Bucketize), Vocabulary: clone(f.Vocabulary), MultiHot: clone(f.MultiHot)}
-		Defaults(&d)
+		SetDefaults(&d)
 		_, _ = fmt.Fprintf(h, "%q %q %v %v %v %v", d.Name, d.Column, d.Impute != nil, d.Clip, d.Log1p, d.Standardize != nil)
 		if d.Impute != nil {
 			_, _ = fmt.Fprintf(h, " %v", *d.Impute)
@@ -338,7 +338,7 @@ func (p *Plan) Columns() []Column {
 		if !p.columns[i].feature {
 			continue
 		}
-		for _, c := range p.sources(&p.columns[i]) {
+		for _, c := range p.sourceColumns(&p.columns[i]) {
 			if !slices.ContainsFunc(cols, func(have Column) bool { return have.Name == c.Name }) {
 				cols = append(cols, c)
 			}
@@ -370,9 +370,9 @@ func (p *Plan) HasLearnedTransforms() bool {
 	return len(p.standardized)+len(p.quantiles)+len(p.vocabs) > 0
 }
 
-// SparseFrozen reports whether ids no longer depend on state that can still change, so that
+// SparseIDsAreFinal reports whether ids no longer depend on state that can still change, so that
 // Sparse may run ahead of the state. st may be nil where nothing is learned.
-func (p *Plan) SparseFrozen(st *State) bool {
+func (p *Plan) SparseIDsAreFinal(st *State) bool {
 	if p.moving {
 		return false
 	}

@@ -94,7 +94,7 @@ func TestVectorEqualsAColumnPerElement(t *testing.T) {
 		p := compile(t, job(features...), rankingSchema())
 		st := p.NewState()
 		learn(t, p, st, rows)
-		carried, _, err := p.CarryState(st, func(string) bool { return true })
+		carried, _, err := p.WarmStartState(st, func(string) bool { return true })
 		if err != nil || len(p.Check(rows, true)) > 0 {
 			t.Fatal(err, p.Check(rows, true))
 		}
@@ -122,7 +122,7 @@ func TestBadVectors(t *testing.T) {
 	if err := p.FillDense(p.NewWorkspace(), new(engine.Inputs), rows, nil); err == nil || !strings.Contains(err.Error(), "row 1") {
 		t.Errorf("rows that were not checked give the error %v", err)
 	}
-	if length, same := VectorLength([]arrow.Array{rows.Column(4)}); length != 2 || same {
+	if length, same := MostCommonVectorLength([]arrow.Array{rows.Column(4)}); length != 2 || same {
 		t.Errorf("VectorLength = %d, %v", length, same)
 	}
 }

@@ -25,22 +25,22 @@ func DuplicateRows(rows arrow.RecordBatch) (bad []BadRow) {
 	return bad
 }
 
-// WithoutCopies returns a schema without CopiesColumn.
-func WithoutCopies(schema *arrow.Schema) *arrow.Schema {
+// WithoutCopiesColumn returns a schema without CopiesColumn.
+func WithoutCopiesColumn(schema *arrow.Schema) *arrow.Schema {
 	if !schema.HasField(CopiesColumn) {
 		return schema
 	}
 	return arrow.NewSchema(slices.DeleteFunc(schema.Fields(), func(f arrow.Field) bool { return f.Name == CopiesColumn }), nil)
 }
 
-// DropRepeats returns rows without their repeats and without CopiesColumn. The caller releases the result, and still owns rows.
-func DropRepeats(rows arrow.RecordBatch) arrow.RecordBatch {
+// DropDuplicateRows returns rows without their repeats and without CopiesColumn. The caller releases the result, and still owns rows.
+func DropDuplicateRows(rows arrow.RecordBatch) arrow.RecordBatch {
 	kept, at := DropRows(rows, DuplicateRows(rows)), rows.Schema().FieldIndices(CopiesColumn)
 	if len(at) == 0 {
 		return kept
 	}
 	defer kept.Release()
-	return array.NewRecordBatch(WithoutCopies(kept.Schema()), slices.Delete(slices.Clone(kept.Columns()), at[0], at[0]+1), kept.NumRows())
+	return array.NewRecordBatch(WithoutCopiesColumn(kept.Schema()), slices.Delete(slices.Clone(kept.Columns()), at[0], at[0]+1), kept.NumRows())
 }
 
 // appendSkippedRows appends to bad the duplicate rows and the rows before stream.from_event_time.
@@ -51,7 +51,7 @@ func (p *Plan) appendSkippedRows(bad []BadRow, rows arrow.RecordBatch) []BadRow 
 	if p.from.IsZero() {
 		return bad
 	}
-	for i, ms := range p.Times(nil, rows) {
+	for i, ms := range p.RowEventTimes(nil, rows) {
 		if ms != NoTime && ms < p.from.UnixMilli() {
 			bad = append(bad, BadRow{Row: i, Column: p.columns[p.time].Name, Reason: "it is before stream.from_event_time", Cause: tidemill.Earlier})
 		}

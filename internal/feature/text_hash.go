@@ -39,7 +39,7 @@ func hashTexts(dst []uint64, seed uint64, data []byte, offs []int32) {
 
 // toNFC returns text in Unicode normalization form NFC, which merges letters with their combining accents.
 func toNFC(text []byte) []byte {
-	if ascii(text) || norm.NFC.IsNormal(text) {
+	if isASCII(text) || norm.NFC.IsNormal(text) {
 		return text
 	}
 	return norm.NFC.Bytes(text)
@@ -55,18 +55,18 @@ func (c *categoryEncoder) textID(text []byte) uint64 {
 
 // rehashNonNFC recomputes the ids that hashTexts gave to texts that are not in NFC.
 func (c *categoryEncoder) rehashNonNFC(dst []uint64, data []byte, offs []int32) {
-	if ascii(data[offs[0]:offs[len(dst)]]) {
+	if isASCII(data[offs[0]:offs[len(dst)]]) {
 		return
 	}
 	for i := range dst {
-		if text := data[offs[i]:offs[i+1]]; !ascii(text) && !norm.NFC.IsNormal(text) {
+		if text := data[offs[i]:offs[i+1]]; !isASCII(text) && !norm.NFC.IsNormal(text) {
 			dst[i] = hashText(c.seed, norm.NFC.Bytes(text))
 		}
 	}
 }
 
-// ascii reports whether all bytes are below 0x80. Any substring of such text is valid UTF-8.
-func ascii(b []byte) bool {
+// isASCII reports whether all bytes are below 0x80. Any substring of such text is valid UTF-8.
+func isASCII(b []byte) bool {
 	var all uint64
 	for len(b) >= 32 {
 		all |= binary.LittleEndian.Uint64(b) | binary.LittleEndian.Uint64(b[8:]) | binary.LittleEndian.Uint64(b[16:]) | binary.LittleEndian.Uint64(b[24:])

@@ -33,12 +33,12 @@ func FuzzHashTexts(f *testing.F) {
 func TestASCII(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := bytes.Repeat([]byte{'a'}, rapid.IntRange(0, 99).Draw(t, "length"))
-		if !ascii(b) {
+		if !isASCII(b) {
 			t.Fatalf("%d letters", len(b))
 		}
 		if len(b) > 0 {
 			b[rapid.IntRange(0, len(b)-1).Draw(t, "at")] = byte(rapid.IntRange(utf8.RuneSelf, 255).Draw(t, "byte"))
-			if ascii(b) {
+			if isASCII(b) {
 				t.Fatalf("%q", b)
 			}
 		}

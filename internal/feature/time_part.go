@@ -9,7 +9,7 @@ import (
 
 // writeTimePartIDs writes the id of one part of each time, such as its hour, in the time zone of clock. A missing time gets the
 // null id. If times is empty, because the column holds no times, all ids are null.
-func (c *categoryEncoder) writeTimePartIDs(dst []uint64, times []int64, part string, clock *zone.Clock) {
+func (c *categoryEncoder) writeTimePartIDs(dst []uint64, times []int64, part string, clock *zone.Converter) {
 	const hour, day = 3600_000, 24 * 3600_000
 	for i := range dst {
 		if i >= len(times) || times[i] == NoTime {

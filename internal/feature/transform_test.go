@@ -26,7 +26,7 @@ func TestNumberTypes(t *testing.T) {
 		arrow.FixedWidthTypes.Float16, arrow.PrimitiveTypes.Float32, arrow.PrimitiveTypes.Float64,
 	}
 	s := job(tidemill.FeatureSpec{Name: "d", Column: "x"}, tidemill.FeatureSpec{Name: "h", Column: "x", Hash: &tidemill.HashSpec{}})
-	want := hashNumber(seedOf("h"), 3)
+	want := hashNumber(featureHashSeed("h"), 3)
 	for _, dt := range types {
 		schema := fields("x", dt, "y", arrow.PrimitiveTypes.Int64)
 		rows := batch(t, schema, `{"x":9,"y":1}`, `{"x":3,"y":0}`, `{"x":null,"y":0}`)
@@ -35,7 +35,7 @@ func TestNumberTypes(t *testing.T) {
 		if in.Dense[0] != 3 || in.Dense[1] != 0 {
 			t.Errorf("%s: dense %v", dt, in.Dense)
 		}
-		if one(t, in, 0, 0) != want || one(t, in, 1, 0) != specialID(seedOf("h"), tagNull) {
+		if one(t, in, 0, 0) != want || one(t, in, 1, 0) != specialID(featureHashSeed("h"), tagNull) {
 			t.Errorf("%s: ids %x", dt, in.IDs)
 		}
 		if p.Check(rows, true) != nil {
@@ -64,12 +64,12 @@ func TestCanonicalNumbers(t *testing.T) {
 		text string
 		want uint64
 	}{{"3", 3}, {"3.0", 3}, {"-1", ^uint64(0)}, {"18446744073709551615", canonUint(math.MaxUint64)}, {"0.5", canonFloat(0.5)}} {
-		if got, ok := canonText(c.text); !ok || got != c.want {
+		if got, ok := canonNumberFromText(c.text); !ok || got != c.want {
 			t.Errorf("%s is %x, %v", c.text, got, ok)
 		}
 	}
 	for _, text := range []string{"", "x", "NaN", "inf", "1e999"} {
-		if _, ok := canonText(text); ok {
+		if _, ok := canonNumberFromText(text); ok {
 			t.Errorf("%q is a number", text)
 		}
 	}
@@ -126,7 +126,7 @@ func TestTextTypes(t *testing.T) {
 		p := compile(t, job(tidemill.FeatureSpec{Column: "x"}), fields("x", dt, "y", arrow.PrimitiveTypes.Int8))
 		for _, r := range []arrow.RecordBatch{rows, rows.NewSlice(3, 60), rows.NewSlice(30, 31)} {
 			in := inputs(t, p, r, nil)
-			seed := seedOf("x")
+			seed := featureHashSeed("x")
 			want := []uint64{hashText(seed, []byte(hello)), specialID(seed, tagNull), hashText(seed, []byte(world))}
 			for i := range in.N {
 				if one(t, in, i, 0) != want[i%3] {
@@ -163,7 +163,7 @@ func TestDictionaryValues(t *testing.T) {
 	p := compile(t, job(tidemill.FeatureSpec{Column: "x"}, tidemill.FeatureSpec{Name: "m", Column: "x", MultiHot: &tidemill.MultiHot{}}),
 		fields("x", dt, "y", arrow.PrimitiveTypes.Int8))
 	for f, name := range []string{"x", "m"} {
-		two, null := hashText(seedOf(name), []byte("two")), specialID(seedOf(name), tagNull)
+		two, null := hashText(featureHashSeed(name), []byte("two")), specialID(featureHashSeed(name), tagNull)
 		for _, r := range []arrow.RecordBatch{rows, rows.NewSlice(0, 1), rows.NewSlice(2, 4)} {
 			in := inputs(t, p, r, nil)
 			want := []uint64{two, null, null, two}
@@ -201,16 +201,16 @@ func TestTimeTypes(t *testing.T) {
 		s := job(tidemill.FeatureSpec{Column: "t", Hash: &tidemill.HashSpec{}})
 		s.Time.Column = "t"
 		p := compile(t, s, schema)
-		lo, hi, ok := p.EventTimes(rows)
+		lo, hi, ok := p.EventTimeRange(rows)
 		if !ok || lo != day*dayMillis || hi != lo {
 			t.Errorf("%s: %d %d %v", c.dt, lo, hi, ok)
 		}
-		if _, _, ok := p.EventTimes(rows.NewSlice(0, 1)); ok {
+		if _, _, ok := p.EventTimeRange(rows.NewSlice(0, 1)); ok {
 			t.Errorf("%s: a null time counts", c.dt)
 		}
-		if classOf(c.dt) == classTime {
+		if typeClassOf(c.dt) == classTime {
 			in := inputs(t, p, rows, nil)
-			if one(t, in, 1, 0) != hashNumber(seedOf("t"), day*dayMillis) {
+			if one(t, in, 1, 0) != hashNumber(featureHashSeed("t"), day*dayMillis) {
 				t.Errorf("%s: id %x", c.dt, in.IDs[1])
 			}
 		}
@@ -242,10 +242,10 @@ func TestPartsOfTimes(t *testing.T) {
 		rows := batch(t, schema, `{"t":`+c.value+`,"y":1}`, `{"t":null,"y":1}`)
 		p := compile(t, job(tidemill.FeatureSpec{Name: "h", Column: "t", Part: tidemill.PartHour}, tidemill.FeatureSpec{Name: "w", Column: "t", Part: tidemill.PartWeekday}), schema)
 		in := inputs(t, p, rows, nil)
-		if h, w := one(t, in, 0, 0), one(t, in, 0, 1); h != hashNumber(seedOf("h"), c.hour) || w != hashNumber(seedOf("w"), c.weekday) {
+		if h, w := one(t, in, 0, 0), one(t, in, 0, 1); h != hashNumber(featureHashSeed("h"), c.hour) || w != hashNumber(featureHashSeed("w"), c.weekday) {
 			t.Errorf("%s: another hour than %d, or another weekday than %d", c.dt, c.hour, c.weekday)
 		}
-		if one(t, in, 1, 0) != newCategory(seedOf("h")).null {
+		if one(t, in, 1, 0) != newCategoryEncoder(featureHashSeed("h")).null {
 			t.Errorf("%s: a null has an hour", c.dt)
 		}
 	}
@@ -253,7 +253,7 @@ func TestPartsOfTimes(t *testing.T) {
 	p := compile(t, job(tidemill.FeatureSpec{Name: "w", Column: "t", Part: tidemill.PartWeek}, tidemill.FeatureSpec{Name: "m", Column: "t", Part: tidemill.PartMonth}), schema)
 	for text, want := range map[string][2]uint64{"2023-12-31T23:59:59Z": {52, 12}, "2024-01-07": {0, 1}, "2024-01-08": {1, 1}, "1969-03-01": {8, 3}} {
 		in := inputs(t, p, batch(t, schema, `{"t":"`+text+`","y":1}`), nil)
-		if w, m := one(t, in, 0, 0), one(t, in, 0, 1); w != hashNumber(seedOf("w"), want[0]) || m != hashNumber(seedOf("m"), want[1]) {
+		if w, m := one(t, in, 0, 0), one(t, in, 0, 1); w != hashNumber(featureHashSeed("w"), want[0]) || m != hashNumber(featureHashSeed("m"), want[1]) {
 			t.Errorf("%s: another week than %d, or another month than %d", text, want[0], want[1])
 		}
 	}
@@ -338,7 +338,7 @@ func TestBuckets(t *testing.T) {
 	p := compile(t, job(tidemill.FeatureSpec{Column: "x", Bucketize: &tidemill.Bucketize{Edges: []float64{0, 1, 10}}}), schema)
 	rows := batch(t, schema, `{"x":-0.1}`, `{"x":0}`, `{"x":0.99}`, `{"x":1}`, `{"x":10}`, `{"x":1e300}`, `{"x":null}`)
 	in := inputs(t, p, rows, nil)
-	seed := seedOf("x")
+	seed := featureHashSeed("x")
 	for i, k := range []uint64{0, 1, 1, 2, 3, 3} {
 		if one(t, in, i, 0) != hashNumber(seed, k) {
 			t.Errorf("row %d is not in bucket %d", i, k)
@@ -385,10 +385,10 @@ func TestVocabularyAndHash(t *testing.T) {
 		text = append(text, fmt.Sprintf(`{"s":"%c","n":%d}`, 'a'+i%4, i))
 	}
 	in := inputs(t, p, batch(t, schema, append(text, `{"s":null,"n":null}`)...), nil)
-	if one(t, in, 0, 0) == one(t, in, 1, 0) || one(t, in, 2, 0) != one(t, in, 3, 0) || one(t, in, 2, 0) != specialID(seedOf("s"), tagOther) {
+	if one(t, in, 0, 0) == one(t, in, 1, 0) || one(t, in, 2, 0) != one(t, in, 3, 0) || one(t, in, 2, 0) != specialID(featureHashSeed("s"), tagOther) {
 		t.Error("known values do not have ids of their own, or unknown ones do")
 	}
-	if one(t, in, 2, 1) != hashNumber(seedOf("n"), 2) || one(t, in, 3, 1) != specialID(seedOf("n"), tagOther) {
+	if one(t, in, 2, 1) != hashNumber(featureHashSeed("n"), 2) || one(t, in, 3, 1) != specialID(featureHashSeed("n"), tagOther) {
 		t.Error("numbers in a vocabulary are not compared by value")
 	}
 	seen := map[uint64]int{}
@@ -402,12 +402,12 @@ func TestVocabularyAndHash(t *testing.T) {
 		schema := fields("r", dt, "y", arrow.PrimitiveTypes.Int8)
 		p := compile(t, job(tidemill.FeatureSpec{Column: "r", Vocabulary: &tidemill.Vocabulary{Values: []string{"0.1", "4.7"}}}), schema)
 		in := inputs(t, p, batch(t, schema, `{"r":0.1}`, `{"r":4.7}`, `{"r":4.8}`), nil)
-		if other := specialID(seedOf("r"), tagOther); one(t, in, 0, 0) == other || one(t, in, 1, 0) == other || one(t, in, 2, 0) != other {
+		if other := specialID(featureHashSeed("r"), tagOther); one(t, in, 0, 0) == other || one(t, in, 1, 0) == other || one(t, in, 2, 0) != other {
 			t.Errorf("%s: known values are taken for unknown ones", dt)
 		}
 	}
 	for f := range 3 {
-		if one(t, in, 100, f) != specialID(seedOf(p.Shape().FieldNames[f]), tagNull) {
+		if one(t, in, 100, f) != specialID(featureHashSeed(p.Shape().FieldNames[f]), tagNull) {
 			t.Errorf("field %d: the null has no id of its own", f)
 		}
 	}
@@ -505,7 +505,7 @@ func TestMissingAndWrongColumns(t *testing.T) {
 func TestIDSet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		ids := rapid.SliceOfDistinct(rapid.Uint64Range(0, 300), rapid.ID[uint64]).Draw(t, "ids")
-		s := newIDSet(ids)
+		s := newIDIndex(ids)
 		for i, id := range ids {
 			if s.get(id) != int32(i) {
 				t.Fatalf("id %d is at %d, not %d", id, s.get(id), i)

@@ -31,8 +31,8 @@ type Problem struct {
 	Line, Column int
 }
 
-// Defaults fills in the default name of f and the default parameters of its transforms.
-func Defaults(f *tidemill.FeatureSpec) {
+// SetDefaults fills in the default name of f and the default parameters of its transforms.
+func SetDefaults(f *tidemill.FeatureSpec) {
 	if f.Name == "" {
 		f.Name = f.Column
 		if len(f.Cross) > 0 {
@@ -68,7 +68,7 @@ func SetTypeDefaults(s *tidemill.Spec, schema *arrow.Schema) {
 		if at < 0 || f.Raw || f.Standardize != nil {
 			continue
 		}
-		if c := classOf(schema.Field(at).Type); (c.isNumeric() || c == classBool || f.Length > 0) && inputKindOf(f, c) == roleDense {
+		if c := typeClassOf(schema.Field(at).Type); (c.isNumeric() || c == classBool || f.Length > 0) && inputKindOf(f, c) == roleDense {
 			f.Standardize = &tidemill.Standardize{}
 		}
 	}
@@ -110,42 +110,42 @@ func inputKindOf(f *tidemill.FeatureSpec, c typeClass) inputKind {
 // Problems returns all problems in the features, label, weight and time of s. If schema is not nil, it also checks that
 // the columns exist and have types that the transforms accept. It does not modify s.
 func Problems(s *tidemill.Spec, schema *arrow.Schema) []Problem {
-	c := checker{s: s, schema: schema, lengths: map[string]int{}}
-	c.expressions()
+	c := specChecker{s: s, schema: schema, lengths: map[string]int{}}
+	c.checkExpressions()
 	if s.HasLabel() {
-		c.label()
+		c.checkLabel()
 	}
-	c.anomalies()
+	c.checkAnomalyFeatures()
 	if s.Weight != "" {
 		if cl, ok := c.columnClass("weight", s.Weight); ok && cl != classUnknown && !cl.isNumeric() {
-			c.add("weight", "", "column %q is %s and cannot be a weight", s.Weight, cl)
+			c.addProblem("weight", "", "column %q is %s and cannot be a weight", s.Weight, cl)
 		}
 	}
 	if s.Time.Column != "" {
 		if cl, ok := c.columnClass("time.column", s.Time.Column); ok && cl != classUnknown && cl != classTime && !cl.isNumeric() && cl != classText {
-			c.add("time.column", "use a timestamp, a date, a Unix time or text such as 2006-01-02T15:04:05Z", "column %q is %s and cannot be a time", s.Time.Column, cl)
+			c.addProblem("time.column", "use a timestamp, a date, a Unix time or text such as 2006-01-02T15:04:05Z", "column %q is %s and cannot be a time", s.Time.Column, cl)
 		} else if ok && cl == classFloat {
 			if t := c.schema.Field(findColumn(c.schema, s.Time.Column, 0)).Type; t.ID() == arrow.FLOAT32 || t.ID() == arrow.FLOAT16 {
-				c.add("time.column", "produce it as float64", "column %q is %s, which is too imprecise for Unix times", s.Time.Column, t)
+				c.addProblem("time.column", "produce it as float64", "column %q is %s, which is too imprecise for Unix times", s.Time.Column, t)
 			}
 		}
 	}
 	if _, err := zone.New(s.Time.Zone); err != nil {
 		c.addZoneError("time.zone", err)
 	}
-	c.features()
+	c.checkFeatures()
 	return c.problems
 }
 
-func (c *checker) addZoneError(path string, err error) {
+func (c *specChecker) addZoneError(path string, err error) {
 	if in, ok := errors.AsType[*tidemill.InputError](err); ok {
-		c.add(path, in.Remedy, "%s", in.What)
+		c.addProblem(path, in.Remedy, "%s", in.What)
 		return
 	}
-	c.add(path, "write a zone name such as Europe/Berlin", "%s", err)
+	c.addProblem(path, "write a zone name such as Europe/Berlin", "%s", err)
 }
 
-type checker struct {
+type specChecker struct {
 	s        *tidemill.Spec
 	schema   *arrow.Schema // the topic's schema, extended by the job's computed columns
 	computed *expr.Columns
@@ -155,9 +155,9 @@ type checker struct {
 }
 
 // atProblemLimit reports whether the limit on reported problems has been reached.
-func (c *checker) atProblemLimit() bool { return len(c.problems) >= expr.MaxProblems }
+func (c *specChecker) atProblemLimit() bool { return len(c.problems) >= expr.MaxProblems }
 
-func (c *checker) add(path, remedy, what string, args ...any) {
+func (c *specChecker) addProblem(path, remedy, what string, args ...any) {
 	if c.atProblemLimit() {
 		return
 	}
@@ -165,19 +165,19 @@ func (c *checker) add(path, remedy, what string, args ...any) {
 }
 
 // columnClass returns the class of the named column; ok is false where it does not exist.
-func (c *checker) columnClass(path, name string) (cl typeClass, ok bool) {
+func (c *specChecker) columnClass(path, name string) (cl typeClass, ok bool) {
 	if c.schema == nil || c.broken[name] || c.atProblemLimit() {
 		return classUnknown, true
 	}
 	i := findColumn(c.schema, name, 0)
 	if i >= 0 {
-		return classOf(c.schema.Field(i).Type), true
+		return typeClassOf(c.schema.Field(i).Type), true
 	}
 	names := make([]string, c.schema.NumFields())
 	for i := range names {
 		names[i] = c.schema.Field(i).Name
 	}
-	c.add(path, suggestName(name, names), "topic %q has no column %q", c.s.Stream.Topic, name)
+	c.addProblem(path, suggestName(name, names), "topic %q has no column %q", c.s.Stream.Topic, name)
 	return classUnknown, false
 }
 
@@ -196,10 +196,10 @@ func suggestName(name string, valid []string) string {
 	return "there are " + strings.Join(valid, ", ")
 }
 
-func (c *checker) features() {
+func (c *specChecker) checkFeatures() {
 	s := c.s
 	if len(s.Features) == 0 {
-		c.add("features", "list at least one, e.g. - {column: price}", "the job has no features")
+		c.addProblem("features", "list at least one, e.g. - {column: price}", "the job has no features")
 	}
 	roles := make(map[string]inputKind, len(s.Features))
 	first := make(map[string]int, len(s.Features))
@@ -208,26 +208,26 @@ func (c *checker) features() {
 		f := s.Features[i]
 		path := fmt.Sprintf("features[%d]", i)
 		named := tidemill.FeatureSpec{Name: f.Name, Column: f.Column, Cross: f.Cross}
-		Defaults(&named)
+		SetDefaults(&named)
 		name := named.Name
 		r := c.feature(path, &f)
 		if name == "" || len(f.Cross) == 1 {
 			continue // the problem is already reported, and such a feature has no usable name to check
 		}
 		if len(name) > maxName || !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return r < ' ' }) {
-			c.add(path+".name", fmt.Sprintf("use at most %d bytes of plain text", maxName), "invalid feature name %q", name)
+			c.addProblem(path+".name", fmt.Sprintf("use at most %d bytes of plain text", maxName), "invalid feature name %q", name)
 		}
 		if j, dup := first[name]; dup {
-			c.add(path+".name", "give one of them a name: of its own", "feature %q is already defined, as features[%d]", name, j)
+			c.addProblem(path+".name", "give one of them a name: of its own", "feature %q is already defined, as features[%d]", name, j)
 			continue
 		}
 		first[name], roles[name] = i, r
 		names = append(names, name)
 	}
-	c.sharedIDs(roles)
+	c.checkSharedIDs(roles)
 	for i := range s.Features {
 		f := &s.Features[i]
-		c.attention(fmt.Sprintf("features[%d]", i), f, roles, names)
+		c.checkAttention(fmt.Sprintf("features[%d]", i), f, roles, names)
 		for k, part := range f.Cross {
 			at := fmt.Sprintf("features[%d].cross[%d]", i, k)
 			r, ok := roles[part]
@@ -235,11 +235,11 @@ func (c *checker) features() {
 			case c.atProblemLimit():
 				return
 			case !ok:
-				c.add(at, suggestName(part, names), "cross of unknown feature %q", part)
+				c.addProblem(at, suggestName(part, names), "cross of unknown feature %q", part)
 			case r == roleCross:
-				c.add(at, "name the features that it crosses", "feature %q is a cross itself", part)
+				c.addProblem(at, "name the features that it crosses", "feature %q is a cross itself", part)
 			case r == roleDense:
-				c.add(at, "bucketize or hash it", "feature %q is a plain number and cannot be crossed", part)
+				c.addProblem(at, "bucketize or hash it", "feature %q is a plain number and cannot be crossed", part)
 			}
 		}
 	}

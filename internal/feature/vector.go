@@ -17,11 +17,11 @@ import (
 const maxVector = 4096
 
 // IsVector reports whether a column of type t can only be used as a vector: it holds lists of floats.
-func IsVector(t arrow.DataType) bool { return classOf(t) == classVector }
+func IsVector(t arrow.DataType) bool { return typeClassOf(t) == classVector }
 
-// VectorLength returns the most frequent non-zero length of the lists in arrays, or 0 if there is none. In a tie, the
+// MostCommonVectorLength returns the most frequent non-zero length of the lists in arrays, or 0 if there is none. In a tie, the
 // shorter length wins. It also reports whether all non-null lists have that length.
-func VectorLength(arrays []arrow.Array) (best int, same bool) {
+func MostCommonVectorLength(arrays []arrow.Array) (best int, same bool) {
 	counts, lists := map[int]int{}, 0
 	for _, arr := range arrays {
 		l, ok := newListReader(arr)
@@ -44,39 +44,39 @@ func VectorLength(arrays []arrow.Array) (best int, same bool) {
 
 // numericList reports whether t is a list of integers or floats.
 func numericList(t arrow.DataType) bool {
-	c := classOf(t)
-	return c == classVector || c == classList && classOf(t.(arrow.ListLikeType).Elem()) == classInt
+	c := typeClassOf(t)
+	return c == classVector || c == classList && typeClassOf(t.(arrow.ListLikeType).Elem()) == classInt
 }
 
-// vector checks a feature that sets length, or whose column requires a length.
-func (c *checker) vector(path string, f *tidemill.FeatureSpec, r inputKind, cl typeClass) {
+// checkVector checks a feature that sets length, or whose column requires a length.
+func (c *specChecker) checkVector(path string, f *tidemill.FeatureSpec, r inputKind, cl typeClass) {
 	at := path + ".length"
 	switch {
 	case f.Length < 0 || f.Length > maxVector:
-		c.add(at, "", "length must be 1 to %d numbers, not %d", maxVector, f.Length)
+		c.addProblem(at, "", "length must be 1 to %d numbers, not %d", maxVector, f.Length)
 	case r != roleDense && f.Length > 0:
-		c.add(at, "keep either length or the transforms that make categories", "a vector is used as numbers, and cannot become categories")
+		c.addProblem(at, "keep either length or the transforms that make categories", "a vector is used as numbers, and cannot become categories")
 	case r != roleDense:
-		c.add(path+".column", "leave out the transforms that make categories", "column %q is a list of numbers, which is used as a vector", f.Column)
+		c.addProblem(path+".column", "leave out the transforms that make categories", "column %q is a list of numbers, which is used as a vector", f.Column)
 	case cl == classUnknown:
 	case f.Length == 0:
-		c.add(at, "add length: with the number of elements in each row", "column %q is a vector, and no row shows its length", f.Column)
+		c.addProblem(at, "add length: with the number of elements in each row", "column %q is a vector, and no row shows its length", f.Column)
 	case cmp.Or(c.lengths[f.Column], f.Length) != f.Length:
-		c.add(at, "give both the same length", "another feature reads column %q as a vector of %d numbers", f.Column, c.lengths[f.Column])
+		c.addProblem(at, "give both the same length", "another feature reads column %q as a vector of %d numbers", f.Column, c.lengths[f.Column])
 	default:
 		c.lengths[f.Column] = f.Length
 		t := c.schema.Field(findColumn(c.schema, f.Column, 0)).Type
 		fixed, ok := t.(*arrow.FixedSizeListType)
 		if !numericList(t) {
-			c.add(at, "leave it out", "column %q has type %s, and a vector is a list of numbers", f.Column, t)
+			c.addProblem(at, "leave it out", "column %q has type %s, and a vector is a list of numbers", f.Column, t)
 		} else if ok && int(fixed.Len()) != f.Length {
-			c.add(at, "leave it out", "column %q has %d numbers in each row, not %d", f.Column, fixed.Len(), f.Length)
+			c.addProblem(at, "leave it out", "column %q has %d numbers in each row, not %d", f.Column, fixed.Len(), f.Length)
 		}
 	}
 }
 
-// loadElement writes one element of each row's vector to dst; null rows hold garbage.
-func loadElement(dst []float64, arr arrow.Array, element, length int) error {
+// loadVectorElement writes one element of each row's vector to dst; null rows hold garbage.
+func loadVectorElement(dst []float64, arr arrow.Array, element, length int) error {
 	l, ok := newListReader(arr)
 	if !ok || !numericList(arr.DataType()) {
 		return typeMismatchError(arr, "a list of numbers")
@@ -88,13 +88,13 @@ func loadElement(dst []float64, arr arrow.Array, element, length int) error {
 		case hi-lo == length:
 			dst[i] = at.value(lo + element)
 		case isNotNull(bitmap, off, i):
-			return tidemill.Invalid("row %d: %s", "", i, wrongLength(hi-lo, length))
+			return tidemill.Invalid("row %d: %s", "", i, vectorLengthMessage(hi-lo, length))
 		}
 	}
 	return nil
 }
 
-func wrongLength(have, want int) string {
+func vectorLengthMessage(have, want int) string {
 	return fmt.Sprintf("the list has %d numbers, and the vector needs %d", have, want)
 }
 
@@ -165,7 +165,7 @@ func checkVectors(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
 		lo, hi := l.at(i)
 		reason := ""
 		if hi-lo != c.length {
-			reason = wrongLength(hi-lo, c.length)
+			reason = vectorLengthMessage(hi-lo, c.length)
 		}
 		for k := lo; k < hi && reason == ""; k++ {
 			if !isNotNull(inner, innerOff, k) {

@@ -8,8 +8,8 @@ import (
 )
 
 // vocabularyIDs returns the raw ids that values would have in a column of type t.
-func vocabularyIDs(values []string, seed uint64, t arrow.DataType) *idSet {
-	if classOf(t) == classList {
+func vocabularyIDs(values []string, seed uint64, t arrow.DataType) *idIndex {
+	if typeClassOf(t) == classList {
 		t = t.(arrow.ListLikeType).Elem()
 	}
 	ids := make([]uint64, 0, len(values))
@@ -18,7 +18,7 @@ func vocabularyIDs(values []string, seed uint64, t arrow.DataType) *idSet {
 			ids = append(ids, id)
 		}
 	}
-	return newIDSet(ids)
+	return newIDIndex(ids)
 }
 
 type vocabPlan struct {
@@ -33,7 +33,7 @@ type vocabState struct {
 	rows   int
 	counts map[uint64]float64 // number or total weight of the rows with each raw id
 	known  []uint64           // raw ids in the frozen vocabulary, sorted
-	set    *idSet
+	set    *idIndex
 	other  uint64
 }
 
@@ -56,17 +56,17 @@ func (s *State) freezeVocab(i int) {
 // setVocab freezes vocabulary i with the given ids, which must be sorted. s takes ownership of the slice.
 func (s *State) setVocab(i int, known []uint64) {
 	v := &s.vocabs[i]
-	v.frozen, v.known, v.set = true, known, newIDSet(known)
+	v.frozen, v.known, v.set = true, known, newIDIndex(known)
 	// The meaning of "not in the vocabulary" depends on the vocabulary, so its id does too.
 	h := s.plan.fields[s.plan.vocabs[i].field].categoryEncoder.other
 	for _, id := range known {
-		h = crossStep(h, id)
+		h = mixCrossedID(h, id)
 	}
 	v.other = h
 }
 
-// appendValues appends the raw ids for vocabulary feature i, row by row, up to the feature's learn_rows.
-func (p *Plan) appendValues(dst []byte, w *Workspace, rows arrow.RecordBatch, i, n int) ([]byte, error) {
+// appendVocabIDs appends the raw ids for vocabulary feature i, row by row, up to the feature's learn_rows.
+func (p *Plan) appendVocabIDs(dst []byte, w *Workspace, rows arrow.RecordBatch, i, n int) ([]byte, error) {
 	if w.vocabFrozen[i] {
 		return putUint(dst, 0), nil
 	}

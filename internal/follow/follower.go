@@ -30,9 +30,9 @@ type Start struct {
 // liveRows is the number of rows that a replica reads in a fraction of a second.
 const liveRows = 1 << 18
 
-// A Follower is a Cursor with the state of a job's windows. Restore positions it; the rows that it then reads must be
+// A WindowFollower is a Cursor with the state of a job's windows. Restore positions it; the rows that it then reads must be
 // passed to Add, or to a method of the plan that adds them to Pages.
-type Follower struct {
+type WindowFollower struct {
 	*Cursor
 	// Pages holds one state for each partition, or a single state for all.
 	Pages []*windowed.Pages
@@ -42,9 +42,9 @@ type Follower struct {
 	plan *windowed.Plan
 }
 
-// NewEmptyFollower returns a Follower at the given position whose windows are empty. The argument merge is as Start.Merge.
-func (l *Log) NewEmptyFollower(plan *windowed.Plan, at tidemill.Cut, merge bool) *Follower {
-	f := &Follower{Cursor: l.Cursor(at, merge || l.spec.Train.Lanes > 0 || !l.own), plan: plan}
+// NewEmptyFollower returns a WindowFollower at the given position whose windows are empty. The argument merge is as Start.Merge.
+func (l *Log) NewEmptyFollower(plan *windowed.Plan, at tidemill.Cut, merge bool) *WindowFollower {
+	f := &WindowFollower{Cursor: l.Cursor(at, merge || l.spec.Train.Lanes > 0 || !l.own), plan: plan}
 	for p := range at {
 		if p == 0 || !f.merged {
 			f.Pages = append(f.Pages, plan.NewPages())
@@ -53,11 +53,11 @@ func (l *Log) NewEmptyFollower(plan *windowed.Plan, at tidemill.Cut, merge bool)
 	return f
 }
 
-// RestoreFollower returns a Follower at a position from which the windows of plan become complete by start.At.
-func (l *Log) RestoreFollower(ctx context.Context, plan *windowed.Plan, start Start) (*Follower, error) {
+// RestoreFollower returns a WindowFollower at a position from which the windows of plan become complete by start.At.
+func (l *Log) RestoreFollower(ctx context.Context, plan *windowed.Plan, start Start) (*WindowFollower, error) {
 	f := l.NewEmptyFollower(plan, nil, start.Merge)
 	if start.Store != nil && l.own {
-		past, err := ReadPast(ctx, start.Store, start.Job, plan, l.spec.Train.Lanes > 0, start.At)
+		past, err := ReadWindowsFromSnapshot(ctx, start.Store, start.Job, plan, l.spec.Train.Lanes > 0, start.At)
 		if err != nil {
 			return nil, err
 		}
@@ -77,7 +77,7 @@ func (l *Log) RestoreFollower(ctx context.Context, plan *windowed.Plan, start St
 
 // Resume continues with a newly opened Log of the same topic. It adds the partitions that f does not have yet, as
 // Restore would, and skips the rows that the topic has dropped.
-func (f *Follower) Resume(ctx context.Context, l *Log, start Start) error {
+func (f *WindowFollower) Resume(ctx context.Context, l *Log, start Start) error {
 	f.log = l
 	at := l.Info.Next
 	if start.At != nil {
@@ -87,10 +87,10 @@ func (f *Follower) Resume(ctx context.Context, l *Log, start Start) error {
 	copy(first, l.Info.First)
 	floor, least := first, at
 	if start.MostRows > 0 {
-		floor = RowsBack(first, at, start.MostRows)
+		floor = OffsetsRowsEarlier(first, at, start.MostRows)
 	}
 	if start.Live {
-		least = RowsBack(first, at, liveRows)
+		least = OffsetsRowsEarlier(first, at, liveRows)
 	}
 	for p := len(f.Next); p < len(at); p++ {
 		from := at[p]
@@ -101,7 +101,7 @@ func (f *Follower) Resume(ctx context.Context, l *Log, start Start) error {
 			}
 		}
 		if start.Live {
-			appended, err := l.Topic.OffsetAt(ctx, p, time.Now().Add(-f.plan.MaxLookback()-l.PipesReach()-l.spec.Time.MaxOutOfOrder))
+			appended, err := l.Topic.OffsetAt(ctx, p, time.Now().Add(-f.plan.MaxLookback()-l.PipeLookback()-l.spec.Time.MaxOutOfOrder))
 			if err != nil {
 				return err
 			}
@@ -121,7 +121,7 @@ func (f *Follower) Resume(ctx context.Context, l *Log, start Start) error {
 }
 
 // Add adds a piece that Read has returned to the windows.
-func (f *Follower) Add(p LogBatch) error {
+func (f *WindowFollower) Add(p LogBatch) error {
 	switch {
 	case f.merged:
 		return f.plan.AddRows(f.Pages[0], p.Rows)
@@ -142,7 +142,7 @@ func (f *Follower) Add(p LogBatch) error {
 const catchUpRows = 4096
 
 // CatchUp adds the rows before a cut to the windows.
-func (f *Follower) CatchUp(ctx context.Context, to tidemill.Cut) error {
+func (f *WindowFollower) CatchUp(ctx context.Context, to tidemill.Cut) error {
 	for p, err := range f.Read(ctx, to, catchUpRows) {
 		if err == nil {
 			err = f.Add(p)

@@ -28,7 +28,7 @@ func score(b *testing.B, m *Model) {
 	}
 	dst := make([]float64, rows)
 	for b.Loop() {
-		if err := m.Score(dst, in, rows, m.Outputs-1); err != nil {
+		if err := m.RawScores(dst, in, rows, m.Outputs-1); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -36,7 +36,7 @@ func FuzzRead(f *testing.F) {
 			in[i] = Values{Numbers: []float64{0, float64(i), -1.5}, Texts: []string{"", "a", "1"}}
 		}
 		_ = m.Predict(make([]float64, rows*m.Outputs), in, rows)
-		_ = m.Score(make([]float64, rows), in, rows, m.Outputs-1)
+		_ = m.RawScores(make([]float64, rows), in, rows, m.Outputs-1)
 		if d := time.Since(began); d > 10*time.Second && testrun.IsLong() {
 			t.Errorf("it took %v", d)
 		}

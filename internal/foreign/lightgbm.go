@@ -32,13 +32,13 @@ func readLightGBM(text string) (*Model, error) {
 		m.Maker += " file " + v
 	}
 	t := &treeModel{}
-	if err := lightGBMObjective(m, t, strings.Fields(whole["objective"])); err != nil {
+	if err := applyLightGBMObjective(m, t, strings.Fields(whole["objective"])); err != nil {
 		return nil, err
 	}
 	trees := &forest.Trees{Base: make([]float64, outputs)}
 	body, tail, _ := strings.Cut(rest, "\nend of trees")
 	for k, part := range strings.Split(body, "\nTree=") {
-		if err := lightGBMTree(trees, parseKeyValues(part), int32(k%outputs)); err != nil {
+		if err := parseLightGBMTree(trees, parseKeyValues(part), int32(k%outputs)); err != nil {
 			return nil, fmt.Errorf("tree %d: %w", k, err)
 		}
 	}
@@ -58,7 +58,7 @@ func readLightGBM(text string) (*Model, error) {
 		return nil, err
 	}
 	m.ranges = strings.Fields(whole["feature_infos"])
-	m.keepFormer("Column_").assignFormerly(m.ranges)
+	m.saveLegacyInterpretation("Column_").assignLegacyCategories(m.ranges)
 	m.Inputs = nil
 	// split only at ASCII spaces, because a name may contain other white space
 	for i, name := range strings.FieldsFunc(whole["feature_names"], func(r rune) bool { return r == ' ' }) {
@@ -70,7 +70,7 @@ func readLightGBM(text string) (*Model, error) {
 		// it.
 		m.Inputs = settled.Inputs
 	}
-	return m.withComputer(t)
+	return m.withPredictor(t)
 }
 
 // parseKeyValues parses lines of the form KEY=VALUE or KEY into a map.
@@ -83,8 +83,8 @@ func parseKeyValues(part string) map[string]string {
 	return m
 }
 
-// lightGBMObjective sets the kind of prediction and the link function from the model's objective.
-func lightGBMObjective(m *Model, t *treeModel, objective []string) error {
+// applyLightGBMObjective sets the kind of prediction and the link function from the model's objective.
+func applyLightGBMObjective(m *Model, t *treeModel, objective []string) error {
 	if len(objective) == 0 { // the model was trained with a custom objective
 		m.Predicts = Number
 		return nil
@@ -151,7 +151,7 @@ func parseInts(s string, first *error) []int32 {
 	return out
 }
 
-func lightGBMTree(to *forest.Trees, tree map[string]string, output int32) error {
+func parseLightGBMTree(to *forest.Trees, tree map[string]string, output int32) error {
 	if tree["is_linear"] == "1" {
 		return fmt.Errorf("its leaves are linear models: train it with linear_tree=False")
 	}

@@ -137,11 +137,11 @@ func Read(data []byte) (m *Model, err error) {
 	return m, nil
 }
 
-// withComputer sets c as the implementation of m, and returns m.
-func (m *Model) withComputer(c predictor) (*Model, error) {
+// withPredictor sets c as the implementation of m, and returns m.
+func (m *Model) withPredictor(c predictor) (*Model, error) {
 	m.compute = c
 	if m.former != nil && m.former.compute == nil {
-		_, _ = m.former.withComputer(c)
+		_, _ = m.former.withPredictor(c)
 	}
 	if t, ok := c.(*treeModel); ok {
 		for len(m.Inputs) < t.forest.Width() {
@@ -155,17 +155,17 @@ func (m *Model) withComputer(c predictor) (*Model, error) {
 // the model's library, except that a Binary model returns only the probability of the second class. in holds the values
 // of each input.
 func (m *Model) Predict(dst []float64, in []Values, n int) error {
-	if err := m.check(len(dst), n*m.Outputs, in, n); err != nil || n == 0 {
+	if err := m.checkInputAndOutputSizes(len(dst), n*m.Outputs, in, n); err != nil || n == 0 {
 		return err
 	}
 	return m.compute.predict(dst, in, n)
 }
 
-// Score writes one number per row to dst, in the form best suited as input to another model: a class's log-odds
+// RawScores writes one number per row to dst, in the form best suited as input to another model: a class's log-odds
 // ln(p/(1-p)), or the predicted number. Probabilities of exactly 0 or 1, which forests produce, are clamped by 2⁻²⁴.
 // class is the index of an output; a Binary model has the classes 0 and 1.
-func (m *Model) Score(dst []float64, in []Values, n, class int) error {
-	if err := m.check(len(dst), n, in, n); err != nil || n == 0 {
+func (m *Model) RawScores(dst []float64, in []Values, n, class int) error {
+	if err := m.checkInputAndOutputSizes(len(dst), n, in, n); err != nil || n == 0 {
 		return err
 	}
 	switch {
@@ -192,7 +192,7 @@ func (m *Model) Score(dst []float64, in []Values, n, class int) error {
 	return err
 }
 
-func (m *Model) check(got, want int, in []Values, n int) error {
+func (m *Model) checkInputAndOutputSizes(got, want int, in []Values, n int) error {
 	if got != want || len(in) != len(m.Inputs) {
 		return tidemill.Invalid("got %d input columns and a buffer for %d outputs", fmt.Sprintf("the model reads %d columns and writes %d outputs", len(m.Inputs), want), len(in), got)
 	}
@@ -211,8 +211,8 @@ func (m *Model) check(got, want int, in []Values, n int) error {
 // least is the smallest probability from which log-odds are computed. Smaller ones are clamped.
 const least = 0x1p-24
 
-// oddsOf returns ln(p/(1-p)).
-func oddsOf(p float64) float64 {
+// logOdds returns ln(p/(1-p)).
+func logOdds(p float64) float64 {
 	if p != p {
 		return p
 	}
@@ -230,8 +230,8 @@ func hasNumberedInputs(inputs []Input, prefix string) bool {
 	return true
 }
 
-// float32Of rounds v to float32 precision. NaN is returned unchanged.
-func float32Of(v float64) float64 {
+// roundToFloat32 rounds v to float32 precision. NaN is returned unchanged.
+func roundToFloat32(v float64) float64 {
 	if math.IsNaN(v) {
 		return v
 	}

@@ -34,9 +34,9 @@ type treeModel struct {
 // blockRows is the number of rows that are transposed to row-major order and computed at a time.
 const blockRows = 256
 
-// sums computes the tree sums block by block. It calls f with each block's sums, which f may modify, and the index of
+// sumTreeOutputs computes the tree sums block by block. It calls f with each block's sums, which f may modify, and the index of
 // the block's first row.
-func (t *treeModel) sums(in []Values, n int, f func(sums []float64, from int)) {
+func (t *treeModel) sumTreeOutputs(in []Values, n int, f func(sums []float64, from int)) {
 	outputs, width := t.forest.Outputs(), len(in)
 	need := blockRows * (width + outputs)
 	kept, _ := t.rows.Get().(*[]float64)
@@ -52,7 +52,7 @@ func (t *treeModel) sums(in []Values, n int, f func(sums []float64, from int)) {
 			column := in[c].Numbers[from : from+rows]
 			if t.narrow {
 				for r, v := range column {
-					x[r*width+c] = float32Of(v)
+					x[r*width+c] = roundToFloat32(v)
 				}
 				continue
 			}
@@ -67,7 +67,7 @@ func (t *treeModel) sums(in []Values, n int, f func(sums []float64, from int)) {
 
 func (t *treeModel) predict(dst []float64, in []Values, n int) error {
 	outputs := t.forest.Outputs()
-	t.sums(in, n, func(sums []float64, from int) {
+	t.sumTreeOutputs(in, n, func(sums []float64, from int) {
 		switch t.link {
 		case logit:
 			for i, z := range sums {
@@ -104,11 +104,11 @@ func (t *treeModel) scaleFactor() float64 {
 
 func (t *treeModel) logOdds(dst []float64, in []Values, n, class int) error {
 	outputs := t.forest.Outputs()
-	t.sums(in, n, func(sums []float64, from int) {
+	t.sumTreeOutputs(in, n, func(sums []float64, from int) {
 		for i := range len(sums) / outputs {
 			row := sums[i*outputs : (i+1)*outputs]
 			if t.link == softmax {
-				dst[from+i] = oddsAmong(row, class)
+				dst[from+i] = softmaxLogOdds(row, class)
 			} else {
 				dst[from+i] = t.scaleFactor() * row[class]
 			}
@@ -129,8 +129,8 @@ func softmaxOf(x []float64) {
 	}
 }
 
-// oddsAmong returns the log-odds of a class given the softmax scores x: x[class] - ln Σ e^x over the other classes.
-func oddsAmong(x []float64, class int) float64 {
+// softmaxLogOdds returns the log-odds of a class given the softmax scores x: x[class] - ln Σ e^x over the other classes.
+func softmaxLogOdds(x []float64, class int) float64 {
 	most, sum := math.Inf(-1), 0.0
 	for i, v := range x {
 		if i != class {

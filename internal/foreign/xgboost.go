@@ -20,7 +20,7 @@ func readXGBoost(data []byte) (*Model, error) {
 	var whole any
 	var err error
 	if text := strings.TrimLeft(string(data[1:min(len(data), 64)]), " \t\r\n"); strings.HasPrefix(text, `"`) || strings.HasPrefix(text, "}") {
-		err = json.Unmarshal(standardJSON(data), &whole)
+		err = json.Unmarshal(replaceNonFiniteLiterals(data), &whole)
 	} else {
 		whole, err = readUBJSON(data)
 	}
@@ -51,7 +51,7 @@ func readXGBoost(data []byte) (*Model, error) {
 	}
 	m.Outputs = outputs
 	t := &treeModel{narrow: true}
-	if r.trees.Base, err = xgboostObjective(m, t, learner.at("objective").at("name").text(), param.at("base_score")); err != nil {
+	if r.trees.Base, err = applyXGBoostObjective(m, t, learner.at("objective").at("name").text(), param.at("base_score")); err != nil {
 		return nil, err
 	}
 	if err := r.read(booster.at("model"), outputs, bestRoundCount(learner.at("attributes"))); err != nil {
@@ -60,10 +60,10 @@ func readXGBoost(data []byte) (*Model, error) {
 	if t.forest, err = forest.New(r.trees); err != nil {
 		return nil, err
 	}
-	if err := xgboostInputs(m, learner, booster.at("model").at("cats")); err != nil {
+	if err := readXGBoostInputs(m, learner, booster.at("model").at("cats")); err != nil {
 		return nil, err
 	}
-	m.keepFormer("f")
+	m.saveLegacyInterpretation("f")
 	m.Numbered = len(m.Inputs) > 0 && hasNumberedInputs(m.Inputs, "f")
 	for len(m.Inputs) < min(forest.MaxColumns, param.at("num_feature").nonNegativeInt()) {
 		m.Inputs = append(m.Inputs, Input{})
@@ -72,12 +72,12 @@ func readXGBoost(data []byte) (*Model, error) {
 	for i := range m.Inputs {
 		m.Inputs[i].Uncoded = m.Inputs[i].Categorical && cats.v == nil
 	}
-	exactIDs(m, cats, data)
-	return m.withComputer(t)
+	rereadLargeIntCategories(m, cats, data)
+	return m.withPredictor(t)
 }
 
-// exactIDs rereads the integer categories that are too large for a float64 to hold exactly.
-func exactIDs(m *Model, cats jsonValue, data []byte) {
+// rereadLargeIntCategories rereads the integer categories that are too large for a float64 to hold exactly.
+func rereadLargeIntCategories(m *Model, cats jsonValue, data []byte) {
 	isLarge := func(enc any) bool {
 		return slices.ContainsFunc(jsonField(enc, "values").numbers(), func(v float64) bool { return math.Abs(v) >= 1<<53 })
 	}
@@ -87,7 +87,7 @@ func exactIDs(m *Model, cats jsonValue, data []byte) {
 	}
 	exact := all // UBJSON preserves integers, so only JSON needs a second decoding
 	var whole any
-	d := json.NewDecoder(bytes.NewReader(standardJSON(data)))
+	d := json.NewDecoder(bytes.NewReader(replaceNonFiniteLiterals(data)))
 	d.UseNumber()
 	if d.Decode(&whole) == nil {
 		booster := jsonField(whole, "learner").at("gradient_booster")
@@ -106,9 +106,9 @@ func exactIDs(m *Model, cats jsonValue, data []byte) {
 	}
 }
 
-// standardJSON replaces the literals NaN and Infinity, which XGBoost before version 2 wrote, by null and by a number
+// replaceNonFiniteLiterals replaces the literals NaN and Infinity, which XGBoost before version 2 wrote, by null and by a number
 // beyond the range of float32.
-func standardJSON(data []byte) []byte {
+func replaceNonFiniteLiterals(data []byte) []byte {
 	if !bytes.Contains(data, []byte("NaN")) && !bytes.Contains(data, []byte("Infinity")) {
 		return data
 	}
@@ -145,16 +145,16 @@ func bestRoundCount(attributes jsonValue) int {
 	return attributes.at("best_iteration").nonNegativeInt() + 1
 }
 
-// xgboostObjective sets the kind of prediction and the link function from the objective, and returns the initial value
+// applyXGBoostObjective sets the kind of prediction and the link function from the objective, and returns the initial value
 // of each sum. base_score is on the scale of predictions, so it is converted with the link function.
-func xgboostObjective(m *Model, t *treeModel, name string, score jsonValue) ([]float64, error) {
+func applyXGBoostObjective(m *Model, t *treeModel, name string, score jsonValue) ([]float64, error) {
 	var scores []float64
 	for _, s := range strings.Split(strings.Trim(score.text(), "[]"), ",") {
 		v, err := strconv.ParseFloat(strings.TrimSpace(s), 64)
 		if err != nil {
 			return nil, fmt.Errorf("base_score %.40q", s)
 		}
-		scores = append(scores, float32Of(v))
+		scores = append(scores, roundToFloat32(v))
 	}
 	start := func(p float64) float64 { return p }
 	switch name {
@@ -176,16 +176,16 @@ func xgboostObjective(m *Model, t *treeModel, name string, score jsonValue) ([]f
 	}
 	base := make([]float64, m.Outputs)
 	for i := range base {
-		if base[i] = float32Of(start(scores[i%len(scores)])); math.IsNaN(base[i]) {
+		if base[i] = roundToFloat32(start(scores[i%len(scores)])); math.IsNaN(base[i]) {
 			return nil, fmt.Errorf("base_score %v is invalid for objective %s", scores, name)
 		}
 	}
 	return base, nil
 }
 
-// xgboostInputs sets the names of the inputs and their category values. Files contain category values since XGBoost
+// readXGBoostInputs sets the names of the inputs and their category values. Files contain category values since XGBoost
 // 3.1.
-func xgboostInputs(m *Model, learner, cats jsonValue) error {
+func readXGBoostInputs(m *Model, learner, cats jsonValue) error {
 	names, types := learner.at("feature_names").list(), learner.at("feature_types").list()
 	for i, n := range names {
 		in := Input{Name: jsonValue{n}.text()}
@@ -196,7 +196,7 @@ func xgboostInputs(m *Model, learner, cats jsonValue) error {
 		if i >= len(m.Inputs) {
 			break
 		}
-		texts, err := categoriesOf(jsonValue{enc})
+		texts, err := readXGBoostCategories(jsonValue{enc})
 		if err != nil {
 			return fmt.Errorf("categories of column %d: %w", i, err)
 		}
@@ -207,9 +207,9 @@ func xgboostInputs(m *Model, learner, cats jsonValue) error {
 	return nil
 }
 
-// categoriesOf reads the categories of one column, which are stored either as concatenated texts with offsets or as
+// readXGBoostCategories reads the categories of one column, which are stored either as concatenated texts with offsets or as
 // numbers.
-func categoriesOf(enc jsonValue) ([]string, error) {
+func readXGBoostCategories(enc jsonValue) ([]string, error) {
 	offsets, values := enc.at("offsets").numbers(), enc.at("values").numbers()
 	var texts []string
 	if len(offsets) == 0 {
@@ -281,13 +281,13 @@ func (r *xgboostReader) tree(t jsonValue, output int32, factor float64) error {
 		if left[i] < 0 {
 			at := int32(len(r.trees.Weights))
 			r.trees.Nodes = append(r.trees.Nodes, forest.Node{Test: forest.Leaf, Left: at, Right: at + 1})
-			r.trees.Weights = append(r.trees.Weights, forest.Weight{Output: output, Value: float32Of(factor * float32Of(splits[i]))})
+			r.trees.Weights = append(r.trees.Weights, forest.Weight{Output: output, Value: roundToFloat32(factor * roundToFloat32(splits[i]))})
 			continue
 		}
 		if !(left[i] < float64(n) && right[i] >= 0 && right[i] < float64(n) && columns[i] >= 0 && columns[i] < forest.MaxColumns) {
 			return fmt.Errorf("node %d has invalid children %v and %v or an invalid column %v", i, left[i], right[i], columns[i])
 		}
-		d := forest.Node{Test: forest.Less, Split: float32Of(splits[i]), Column: int32(columns[i]), Left: first + int32(left[i]), Right: first + int32(right[i]), MissingLeft: missing[i] != 0}
+		d := forest.Node{Test: forest.Less, Split: roundToFloat32(splits[i]), Column: int32(columns[i]), Left: first + int32(left[i]), Right: first + int32(right[i]), MissingLeft: missing[i] != 0}
 		if len(kinds) > 0 && kinds[i] == 1 { // XGBoost sends categories in the set to the right, so the children are swapped
 			set, ok := sets[i]
 			if !ok {

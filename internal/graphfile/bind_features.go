@@ -68,7 +68,7 @@ func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 			features[i].MultiHot = &own
 		}
 		features[i].Bucketize, features[i].Vocabulary = nil, nil // bucket bounds and vocabularies are not needed here
-		feature.Defaults(&features[i])
+		feature.SetDefaults(&features[i])
 	}
 	used := map[string]bool{}
 	for i := range m.Inputs {
@@ -79,7 +79,7 @@ func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 			for _, name := range in.Features {
 				at := slices.Index(shape.DenseNames, name)
 				if at < 0 {
-					return nil, noFeature(in, name, "a number", shape.DenseNames, shape.FieldNames)
+					return nil, missingFeatureError(in, name, "a number", shape.DenseNames, shape.FieldNames)
 				}
 				b.Columns[i] = append(b.Columns[i], at)
 				used[name] = true
@@ -87,7 +87,7 @@ func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 		case Rows, Present:
 			at := slices.Index(shape.FieldNames, in.Feature)
 			if at < 0 {
-				return nil, noFeature(in, in.Feature, "ids", shape.FieldNames, shape.DenseNames)
+				return nil, missingFeatureError(in, in.Feature, "ids", shape.FieldNames, shape.DenseNames)
 			}
 			if err := checkInputCapacity(in, features); err != nil {
 				return nil, err
@@ -100,7 +100,7 @@ func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 			}
 		}
 	}
-	if err := b.sharesIDs(features, shape); err != nil {
+	if err := b.checkSharedEmbeddings(features, shape); err != nil {
 		return nil, err
 	}
 	for i := range features {
@@ -116,9 +116,9 @@ func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 	return b, nil
 }
 
-// sharesIDs returns an error if the spec makes two features share embeddings, but the graph looks them up in different
+// checkSharedEmbeddings returns an error if the spec makes two features share embeddings, but the graph looks them up in different
 // tables.
-func (b *Binding) sharesIDs(features []tidemill.FeatureSpec, shape engine.Shape) error {
+func (b *Binding) checkSharedEmbeddings(features []tidemill.FeatureSpec, shape engine.Shape) error {
 	first := map[string]int{} // first field that uses each id space, by the id space's name
 	for i := range features {
 		ids, field := cmp.Or(features[i].IDs, features[i].Name), slices.Index(shape.FieldNames, features[i].Name)
@@ -151,8 +151,8 @@ func (f *File) Features() []string {
 	return names
 }
 
-// noFeature returns the error for a feature that the job lacks or that has the wrong kind.
-func noFeature(in *Input, name, want string, have, other []string) error {
+// missingFeatureError returns the error for a feature that the job lacks or that has the wrong kind.
+func missingFeatureError(in *Input, name, want string, have, other []string) error {
 	if slices.Contains(other, name) {
 		if want == "ids" {
 			return tidemill.Invalid("feature %q is a number, but the graph needs ids to look up rows of table %s",

@@ -44,22 +44,22 @@ type File struct {
 	ForwardParameters []bool
 }
 
-// reader validates one file. name identifies the file in errors.
-type reader struct{ name string }
+// fileValidator validates one file. name identifies the file in errors.
+type fileValidator struct{ name string }
 
-func (r *reader) inputError(remedy, what string, args ...any) error {
+func (r *fileValidator) inputError(remedy, what string, args ...any) error {
 	return &tidemill.InputError{Place: tidemill.Place{File: r.name}, What: fmt.Sprintf(what, args...), Remedy: remedy}
 }
 
 // Decode parses and fully validates a graph file. It keeps data. name identifies the file in errors. Errors wrap
 // tidemill.ErrInvalid, and name the node or tensor and the remedy.
 func Decode(data []byte, name string) (*File, error) {
-	r := &reader{name}
-	parts, err := r.entries(data)
+	r := &fileValidator{name}
+	parts, err := r.archiveEntries(data)
 	if err != nil {
 		return nil, err
 	}
-	m, err := r.manifest(parts[entryManifest])
+	m, err := r.readManifest(parts[entryManifest])
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func Decode(data []byte, name string) (*File, error) {
 	if err := r.checkManifestFields(m); err != nil {
 		return nil, err
 	}
-	g, err := r.graph(parts[entryGraph])
+	g, err := r.readGraphDef(parts[entryGraph])
 	if err != nil {
 		return nil, err
 	}
@@ -85,8 +85,8 @@ func Decode(data []byte, name string) (*File, error) {
 	return f, nil
 }
 
-// entries returns the archive's entries by name.
-func (r *reader) entries(data []byte) (map[string][]byte, error) {
+// archiveEntries returns the archive's entries by name.
+func (r *fileValidator) archiveEntries(data []byte) (map[string][]byte, error) {
 	const export = "make one with tidemill.keras.export(model, path)"
 	if len(data) > MaxBytes {
 		return nil, r.inputError("use smaller dense layers", "the file has %d bytes, more than %d MiB", len(data), MaxBytes>>20)
@@ -132,7 +132,7 @@ func (r *reader) entries(data []byte) (map[string][]byte, error) {
 		if e.Name == entryManifest && e.UncompressedSize64 > maxManifest {
 			return nil, r.inputError(export, "manifest.json has more than %d MiB", maxManifest>>20)
 		}
-		if parts[e.Name], err = read(e); err != nil {
+		if parts[e.Name], err = readVerifiedEntry(e); err != nil {
 			return nil, r.inputError("export the model again, or copy the file again", "entry %s is damaged: %v", e.Name, err)
 		}
 	}
@@ -144,8 +144,8 @@ func (r *reader) entries(data []byte) (map[string][]byte, error) {
 	return parts, nil
 }
 
-// read returns the content of an archive entry and verifies its checksum.
-func read(e *zip.File) ([]byte, error) {
+// readVerifiedEntry returns the content of an archive entry and verifies its checksum.
+func readVerifiedEntry(e *zip.File) ([]byte, error) {
 	f, err := e.Open()
 	if err != nil {
 		return nil, err
@@ -165,7 +165,7 @@ func read(e *zip.File) ([]byte, error) {
 }
 
 // verifyEntries checks the other entries of the archive against the sizes and hashes in the manifest.
-func (r *reader) verifyEntries(m *Manifest, parts map[string][]byte) error {
+func (r *fileValidator) verifyEntries(m *Manifest, parts map[string][]byte) error {
 	listed := map[string]bool{}
 	for _, p := range m.Parts {
 		b, ok := parts[p.Name]
@@ -190,7 +190,7 @@ func (r *reader) verifyEntries(m *Manifest, parts map[string][]byte) error {
 }
 
 // readInitialValues reads the initial values of the parameters.
-func (r *reader) readInitialValues(m *Manifest, data []byte) ([][]float32, error) {
+func (r *fileValidator) readInitialValues(m *Manifest, data []byte) ([][]float32, error) {
 	values := make([][]float32, len(m.Parameters))
 	for i := range m.Parameters {
 		p := &m.Parameters[i]

@@ -314,13 +314,13 @@ func FuzzDecode(f *testing.F) {
 func FuzzGraph(f *testing.F) {
 	a := take(f, example(f))
 	f.Add(a.entries[entryGraph])
-	_ = fields(a.entries[entryGraph], func(v field) error {
+	_ = forEachField(a.entries[entryGraph], func(v protoField) error {
 		f.Add(protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), v.Bytes))
 		return nil
 	})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		r := &reader{"some.graph"}
-		g, err := r.graph(data)
+		r := &fileValidator{"some.graph"}
+		g, err := r.readGraphDef(data)
 		if err != nil {
 			if !errors.Is(err, tidemill.ErrInvalid) {
 				t.Fatalf("error %v of another kind", err)

@@ -24,11 +24,11 @@ func whyOpRefused(op string) (what, remedy string) {
 	return fmt.Sprintf("op %.100q is not known to be safe", op), "write that part of the model with other layers; see docs/format/graph.md for the allowed ops"
 }
 
-// graph reads a GraphDef and checks every node of it.
-func (r *reader) graph(data []byte) (*graph, error) {
+// readGraphDef reads a GraphDef and checks every node of it.
+func (r *fileValidator) readGraphDef(data []byte) (*graph, error) {
 	g := &graph{byName: map[string]int{}}
 	again := "export the model again with tidemill.keras.export"
-	err := fields(data, func(f field) error {
+	err := forEachField(data, func(f protoField) error {
 		switch f.Number {
 		case 1:
 			d, err := f.data()
@@ -52,14 +52,14 @@ func (r *reader) graph(data []byte) (*graph, error) {
 		case 3, 4: // fields 3 and 4 hold versions, which are ignored
 			return nil
 		}
-		return f.unexpected()
+		return f.unknownFieldError()
 	})
 	if err != nil {
 		return nil, r.inputError(again, "graph.pb: %v", err)
 	}
 	var constants int64
 	for i, n := range g.nodes {
-		if !goodName(n.name) {
+		if !isValidNodeName(n.name) {
 			return nil, r.inputError(again, "node %.200q has a name that TensorFlow does not accept", n.name)
 		}
 		if _, twice := g.byName[n.name]; twice {
@@ -88,18 +88,18 @@ func (r *reader) graph(data []byte) (*graph, error) {
 		}
 	}
 	for _, n := range g.nodes {
-		if err := g.resolve(n); err != nil {
+		if err := g.resolveNodeInputs(n); err != nil {
 			return nil, r.inputError(again, "node %q (%s): %v", n.name, n.op, err)
 		}
 	}
-	if at := g.sort(); at != nil {
+	if at := g.sortTopologically(); at != nil {
 		return nil, r.inputError("graphs with loops are not supported: give recurrent layers unroll=True", "node %q (%s) depends on itself", at.name, at.op)
 	}
 	return g, nil
 }
 
-// resolve finds the nodes that supply the inputs of n, and checks that their types match.
-func (g *graph) resolve(n *node) error {
+// resolveNodeInputs finds the nodes that supply the inputs of n, and checks that their types match.
+func (g *graph) resolveNodeInputs(n *node) error {
 	sig := ops().allowed[n.op]
 	want, err := n.resolveArgTypes(sig.in)
 	if err != nil {
@@ -120,7 +120,7 @@ func (g *graph) resolve(n *node) error {
 			return fmt.Errorf("its data input %.200q follows a control input", e.name)
 		}
 		data++
-		from, k, ok := splitTensor(e.name)
+		from, k, ok := splitTensorName(e.name)
 		if !ok {
 			return fmt.Errorf("%.200q is not a valid tensor name", e.name)
 		}
@@ -142,8 +142,8 @@ func (g *graph) resolve(n *node) error {
 	return nil
 }
 
-// sort sets g.order to a topological order. If the graph has a cycle, it returns a node that cannot be ordered.
-func (g *graph) sort() *node {
+// sortTopologically sets g.order to a topological order. If the graph has a cycle, it returns a node that cannot be ordered.
+func (g *graph) sortTopologically() *node {
 	waits := make([]int, len(g.nodes))
 	users := make([][]int, len(g.nodes))
 	for i, n := range g.nodes {
@@ -173,9 +173,9 @@ func (g *graph) sort() *node {
 	return nil
 }
 
-// tensor returns the index of the node that produces a tensor, and the tensor's type.
-func (g *graph) tensor(name string) (at int, dtype uint64, err error) {
-	from, k, ok := splitTensor(name)
+// findTensorProducer returns the index of the node that produces a tensor, and the tensor's type.
+func (g *graph) findTensorProducer(name string) (at int, dtype uint64, err error) {
+	from, k, ok := splitTensorName(name)
 	if !ok || !strings.Contains(name, ":") {
 		return 0, 0, fmt.Errorf("%.200q is not a valid tensor name", name)
 	}

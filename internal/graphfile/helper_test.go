@@ -41,7 +41,7 @@ func take(t testing.TB, data []byte) *archive {
 	}
 	a := &archive{entries: map[string][]byte{}, manifest: map[string]any{}}
 	for _, e := range z.File {
-		if a.entries[e.Name], err = read(e); err != nil {
+		if a.entries[e.Name], err = readVerifiedEntry(e); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -125,7 +125,7 @@ func (a *archive) edit(t testing.TB, name string, f func(*protoNode)) {
 	t.Helper()
 	found := false
 	var out []byte
-	err := fields(a.entries[entryGraph], func(v field) error {
+	err := forEachField(a.entries[entryGraph], func(v protoField) error {
 		body := v.Bytes
 		if n := parseProto(body); v.Number == 1 && n.name == name {
 			f(n)
@@ -163,7 +163,7 @@ type protoNode struct {
 
 func parseProto(b []byte) *protoNode {
 	n := &protoNode{}
-	_ = fields(b, func(f field) error {
+	_ = forEachField(b, func(f protoField) error {
 		switch f.Number {
 		case 1:
 			n.name = string(f.Bytes)
@@ -173,7 +173,7 @@ func parseProto(b []byte) *protoNode {
 			n.inputs = append(n.inputs, string(f.Bytes))
 		case 5:
 			var kv [2]string
-			_ = fields(f.Bytes, func(f field) error { kv[f.Number-1] = string(f.Bytes); return nil })
+			_ = forEachField(f.Bytes, func(f protoField) error { kv[f.Number-1] = string(f.Bytes); return nil })
 			n.attrs = append(n.attrs, kv)
 		}
 		return nil

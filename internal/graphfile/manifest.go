@@ -37,18 +37,18 @@ const (
 
 // A Manifest describes the role of each tensor of a graph.
 type Manifest struct {
-	Format     int            `json:"format"`
-	Name       string         `json:"name"`
-	Made       WriterVersions `json:"made"`
-	Parts      []Part         `json:"parts"`
-	Label      LabelType      `json:"label"`
-	Inputs     []Input        `json:"inputs"`
-	Tables     []Table        `json:"tables"`
-	Parameters []Parameter    `json:"parameters"`
-	Prediction Prediction     `json:"prediction"`
-	Loss       string         `json:"loss"` // name of the tensor with the loss of each example, of shape [N]
-	Ops        []string       `json:"ops"`
-	Check      SelfCheck      `json:"check"`
+	Format     int             `json:"format"`
+	Name       string          `json:"name"`
+	Made       WriterVersions  `json:"made"`
+	Parts      []Part          `json:"parts"`
+	Label      LabelType       `json:"label"`
+	Inputs     []Input         `json:"inputs"`
+	Tables     []Table         `json:"tables"`
+	Parameters []Parameter     `json:"parameters"`
+	Prediction Prediction      `json:"prediction"`
+	Loss       string          `json:"loss"` // name of the tensor with the loss of each example, of shape [N]
+	Ops        []string        `json:"ops"`
+	Check      KerasComparison `json:"check"`
 }
 
 // WriterVersions holds the versions of the software that wrote a file.
@@ -122,9 +122,9 @@ type Prediction struct {
 	Width  int    `json:"width"`
 }
 
-// SelfCheck holds the result of the exporter's comparison of the graph with Keras: the largest differences, relative to
+// KerasComparison holds the result of the exporter's comparison of the graph with Keras: the largest differences, relative to
 // the largest value.
-type SelfCheck struct {
+type KerasComparison struct {
 	Rows     int     `json:"rows"`
 	Loss     float64 `json:"loss"`
 	Gradient float64 `json:"gradient"`
@@ -135,7 +135,7 @@ var initKinds = map[string]tidemill.InitKind{
 	"zero": tidemill.InitZero, "normal": tidemill.InitNormal, "uniform": tidemill.InitUniform, "constant": tidemill.InitConstant,
 }
 
-func (r *reader) manifest(data []byte) (*Manifest, error) {
+func (r *fileValidator) readManifest(data []byte) (*Manifest, error) {
 	var format struct {
 		Format *int `json:"format"`
 	}

@@ -44,13 +44,13 @@ type attrValue struct {
 	text  string
 	shape shape
 	known bool // true if the shape's rank is known
-	value constant
+	value tensorDescription
 }
 
 // parseNode reads a NodeDef. Its inputs are not resolved yet.
 func parseNode(b []byte) (*node, error) {
 	n := &node{attrs: map[string]attrValue{}}
-	err := fields(b, func(f field) error {
+	err := forEachField(b, func(f protoField) error {
 		d, err := f.data()
 		if err != nil {
 			return err
@@ -72,7 +72,7 @@ func parseNode(b []byte) (*node, error) {
 		case 5:
 			return n.parseAttr(d)
 		default:
-			return f.unexpected()
+			return f.unknownFieldError()
 		}
 		return nil
 	})
@@ -83,7 +83,7 @@ func parseNode(b []byte) (*node, error) {
 func (n *node) parseAttr(b []byte) error {
 	var name string
 	var body []byte
-	err := fields(b, func(f field) error {
+	err := forEachField(b, func(f protoField) error {
 		d, err := f.data()
 		if err != nil {
 			return err
@@ -94,7 +94,7 @@ func (n *node) parseAttr(b []byte) error {
 		case 2:
 			body = d
 		default:
-			return f.unexpected()
+			return f.unknownFieldError()
 		}
 		return nil
 	})
@@ -104,7 +104,7 @@ func (n *node) parseAttr(b []byte) error {
 	if _, twice := n.attrs[name]; twice {
 		return fmt.Errorf("attribute %.100q appears twice", name)
 	}
-	v, err := parseValue(body)
+	v, err := parseAttrValue(body)
 	if err != nil {
 		return fmt.Errorf("attribute %.100q: %w", name, err)
 	}
@@ -112,10 +112,10 @@ func (n *node) parseAttr(b []byte) error {
 	return nil
 }
 
-// parseValue reads an AttrValue.
-func parseValue(b []byte) (attrValue, error) {
+// parseAttrValue reads an AttrValue.
+func parseAttrValue(b []byte) (attrValue, error) {
 	var v attrValue
-	err := fields(b, func(f field) error {
+	err := forEachField(b, func(f protoField) error {
 		if v.kind != "" {
 			return fmt.Errorf("it has two values")
 		}
@@ -165,7 +165,7 @@ func parseValue(b []byte) (attrValue, error) {
 		case 9:
 			return fmt.Errorf("it is a placeholder of a function")
 		}
-		return f.unexpected()
+		return f.unknownFieldError()
 	})
 	if err == nil && v.kind == "" {
 		// Even an empty list is encoded, as an empty message in field 1. So a message without fields has no value.
@@ -177,13 +177,13 @@ func parseValue(b []byte) (attrValue, error) {
 // parseList reads an AttrValue.ListValue. An empty list is valid for any element type.
 func (v *attrValue) parseList(b []byte) error {
 	v.kind = "list"
-	return fields(b, func(f field) error {
+	return forEachField(b, func(f protoField) error {
 		kind := map[int]string{2: "string", 3: "int", 4: "float", 5: "bool", 6: "type", 7: "shape"}[int(f.Number)]
 		switch kind = "list(" + kind + ")"; {
 		case f.Number == 8 || f.Number == 9:
 			return fmt.Errorf("it is a list of tensors or functions")
 		case kind == "list()":
-			return f.unexpected()
+			return f.unknownFieldError()
 		case v.kind != "list" && v.kind != kind:
 			return fmt.Errorf("its list has values of two types")
 		}
@@ -207,7 +207,7 @@ func (v *attrValue) parseList(b []byte) error {
 }
 
 // checkAttrs validates n's attributes against its op's signature, and fills in the defaults of omitted ones.
-func (n *node) checkAttrs(sig *signature) error {
+func (n *node) checkAttrs(sig *opSignature) error {
 	known := make(map[string]bool, len(sig.attrs))
 	for i := range sig.attrs {
 		a := &sig.attrs[i]
@@ -289,8 +289,8 @@ func (n *node) resolveArgTypes(args []arg) ([]uint64, error) {
 	return out, nil
 }
 
-// splitTensor splits NODE:OUTPUT; a missing output is 0.
-func splitTensor(s string) (node string, output int, ok bool) {
+// splitTensorName splits NODE:OUTPUT; a missing output is 0.
+func splitTensorName(s string) (node string, output int, ok bool) {
 	node, num, found := strings.Cut(s, ":")
 	if !found {
 		return s, 0, s != ""
@@ -302,8 +302,8 @@ func splitTensor(s string) (node string, output int, ok bool) {
 	return node, int(k), node != ""
 }
 
-// goodName reports whether TensorFlow accepts s as a node name.
-func goodName(s string) bool {
+// isValidNodeName reports whether TensorFlow accepts s as a node name.
+func isValidNodeName(s string) bool {
 	if s == "" || len(s) > maxText {
 		return false
 	}

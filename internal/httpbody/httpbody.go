@@ -44,8 +44,8 @@ type MemoryAccount struct {
 	n, held int64
 }
 
-// NewAccount returns an empty account. The caller releases it.
-func NewAccount(all *rpc.RequestMemory) MemoryAccount { return MemoryAccount{all: all} }
+// NewMemoryAccount returns an empty account. The caller releases it.
+func NewMemoryAccount(all *rpc.RequestMemory) MemoryAccount { return MemoryAccount{all: all} }
 
 // Bytes returns the number of bytes counted so far.
 func (a *MemoryAccount) Bytes() int64 { return a.n }
@@ -69,13 +69,13 @@ func (a *MemoryAccount) Release() {
 	}
 }
 
-// heldBody charges the bytes that it reads to an MemoryAccount, and fails when the shared memory limit is exceeded.
-type heldBody struct {
+// memoryChargedBody charges the bytes that it reads to an MemoryAccount, and fails when the shared memory limit is exceeded.
+type memoryChargedBody struct {
 	io.Reader
 	*MemoryAccount
 }
 
-func (h *heldBody) Read(p []byte) (int, error) {
+func (h *memoryChargedBody) Read(p []byte) (int, error) {
 	n, err := h.Reader.Read(p)
 	if full := h.Add(int64(n)); full != nil {
 		return n, full
@@ -83,16 +83,16 @@ func (h *heldBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// steadyBody enforces a minimum transfer rate on a request body. Its read deadline moves forward with each byte
+// minRateBody enforces a minimum transfer rate on a request body. Its read deadline moves forward with each byte
 // received.
-type steadyBody struct {
+type minRateBody struct {
 	io.Reader
 	setDeadline func(time.Time) error // sets the connection's read deadline
 	start       time.Time
 	n           int64
 }
 
-func (b *steadyBody) Read(p []byte) (int, error) {
+func (b *minRateBody) Read(p []byte) (int, error) {
 	if err := b.setDeadline(b.start.Add(rpc.BodyGrace + time.Duration(b.n)*time.Second/rpc.BodyRate)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return 0, err
 	}
@@ -112,7 +112,7 @@ func Read(w http.ResponseWriter, r *http.Request, limit int64, held *MemoryAccou
 	}
 	setDeadline := http.NewResponseController(w).SetReadDeadline
 	defer setDeadline(time.Time{}) //nolint:errcheck // if deadlines are unsupported, there is none to clear
-	var in io.Reader = &steadyBody{Reader: http.MaxBytesReader(w, r.Body, limit), setDeadline: setDeadline, start: time.Now()}
+	var in io.Reader = &minRateBody{Reader: http.MaxBytesReader(w, r.Body, limit), setDeadline: setDeadline, start: time.Now()}
 	encoding := strings.ToLower(strings.TrimSpace(strings.Join(r.Header.Values("Content-Encoding"), ",")))
 	switch encoding {
 	case "", "identity":
@@ -133,7 +133,7 @@ func Read(w http.ResponseWriter, r *http.Request, limit int64, held *MemoryAccou
 	default:
 		return nil, tidemill.Invalid("unsupported content encoding %.80q", "use gzip, deflate or none", encoding)
 	}
-	data, err := readAll(&heldBody{io.LimitReader(in, limit+1), held}, r.ContentLength)
+	data, err := readAll(&memoryChargedBody{io.LimitReader(in, limit+1), held}, r.ContentLength)
 	if err != nil {
 		return nil, bodyError(err, encoding)
 	}

@@ -43,7 +43,7 @@ func appendEvent(ctx context.Context, b *blob.Bucket, job string, e Event) error
 		return err
 	}
 	e.At = e.At.Round(0).UTC()
-	record, err := snapshot.Seal(&e)
+	record, err := snapshot.EncodeChecksummed(&e)
 	if err != nil {
 		return err
 	}
@@ -62,13 +62,13 @@ func appendEvent(ctx context.Context, b *blob.Bucket, job string, e Event) error
 	}
 }
 
-// Log logs an event of a job, and appends it to the job's history on a best-effort basis.
-func Log(ctx context.Context, log *slog.Logger, b *blob.Bucket, job, kind, what string) {
-	LogEvent(ctx, log, b, job, Event{time.Now(), kind, what})
+// LogAndAppendEvent logs an event of a job, and appends it to the job's history on a best-effort basis.
+func LogAndAppendEvent(ctx context.Context, log *slog.Logger, b *blob.Bucket, job, kind, what string) {
+	LogAndAppendTimedEvent(ctx, log, b, job, Event{time.Now(), kind, what})
 }
 
-// LogEvent is like Log, for an event with its own time.
-func LogEvent(ctx context.Context, log *slog.Logger, b *blob.Bucket, job string, e Event) {
+// LogAndAppendTimedEvent is like LogAndAppendEvent, for an event with its own time.
+func LogAndAppendTimedEvent(ctx context.Context, log *slog.Logger, b *blob.Bucket, job string, e Event) {
 	log.Info("job: "+e.Kind, "job", job, "what", e.What)
 	if err := appendEvent(ctx, b, job, e); err != nil && ctx.Err() == nil {
 		log.Debug("an event of a job was not stored", "job", job, "err", err)
@@ -90,7 +90,7 @@ func Events(ctx context.Context, b *blob.Bucket, job string) ([]Event, error) {
 		var e Event
 		data, err := chain.Read(ctx, n)
 		if err == nil {
-			err = snapshot.Unseal(data, &e)
+			err = snapshot.DecodeChecksummed(data, &e)
 		}
 		switch {
 		case err == nil:

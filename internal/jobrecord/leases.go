@@ -113,11 +113,11 @@ func (o OldestRelease) KnowsEdition(rules int) bool {
 	return len(o.Members) == 0 || edition.CanRun(o.Rules, rules)
 }
 
-// OldestMembers returns the newest edition of the rules that all processes with a session support, and the members that
+// FindOldestRelease returns the newest edition of the rules that all processes with a session support, and the members that
 // limit it.
-func OldestMembers(ctx context.Context, sessions lease.Store) (OldestRelease, error) {
+func FindOldestRelease(ctx context.Context, sessions lease.Store) (OldestRelease, error) {
 	o := OldestRelease{Rules: tidemill.RulesNow}
-	leases, err := Leases(ctx, sessions)
+	leases, err := SessionLeases(ctx, sessions)
 	for _, l := range leases {
 		if edition.CanRun(l.NewestEdition(), tidemill.RulesNow) || !edition.CanRun(o.Rules, l.NewestEdition()) {
 			continue
@@ -130,8 +130,8 @@ func OldestMembers(ctx context.Context, sessions lease.Store) (OldestRelease, er
 	return o, err
 }
 
-// Leases returns the session leases of all members. It skips damaged ones.
-func Leases(ctx context.Context, sessions lease.Store) ([]wire.Lease, error) {
+// SessionLeases returns the session leases of all members. It skips damaged ones.
+func SessionLeases(ctx context.Context, sessions lease.Store) ([]wire.Lease, error) {
 	entries, err := sessions.List(ctx, wire.MemberPrefix)
 	var all []wire.Lease
 	for _, e := range entries {
@@ -144,8 +144,8 @@ func Leases(ctx context.Context, sessions lease.Store) ([]wire.Lease, error) {
 	return all, err
 }
 
-// MixedReleases says which members run which release. It returns "" if all run the same.
-func MixedReleases(members []wire.Session) string {
+// DescribeMixedReleases says which members run which release. It returns "" if all run the same.
+func DescribeMixedReleases(members []wire.Session) string {
 	const mostNamed = 3
 	byRelease := map[string][]string{}
 	for _, m := range members {

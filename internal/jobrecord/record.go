@@ -24,8 +24,8 @@ func Read(ctx context.Context, records lease.Store, job string) (tidemill.Assign
 	return a, decode(&e, &a)
 }
 
-// All returns the records of all jobs.
-func All(ctx context.Context, records lease.Store) ([]tidemill.Assignment, error) {
+// ReadAll returns the records of all jobs.
+func ReadAll(ctx context.Context, records lease.Store) ([]tidemill.Assignment, error) {
 	entries, err := records.List(ctx, wire.JobPrefix)
 	if err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func (s *RawRecord) Decode() (a tidemill.Assignment, err error) {
 	return a, err
 }
 
-// List returns the records of all jobs, sorted by name. Unlike All, it does not fail on a damaged one.
+// List returns the records of all jobs, sorted by name. Unlike ReadAll, it does not fail on a damaged one.
 func List(ctx context.Context, records lease.Store) ([]RawRecord, error) {
 	entries, err := records.List(ctx, wire.JobPrefix)
 	if err != nil {
@@ -75,8 +75,8 @@ func List(ctx context.Context, records lease.Store) ([]RawRecord, error) {
 	return all, nil
 }
 
-// Names lists the jobs that have a record, sorted.
-func Names(ctx context.Context, records lease.Store) ([]string, error) {
+// JobNames lists the jobs that have a record, sorted.
+func JobNames(ctx context.Context, records lease.Store) ([]string, error) {
 	all, err := List(ctx, records)
 	var names []string
 	for i := range all {
@@ -85,7 +85,7 @@ func Names(ctx context.Context, records lease.Store) ([]string, error) {
 	return names, err
 }
 
-// Delete removes a job's record, and the backup copy that KeepWhole stores for clusters with older binaries.
+// Delete removes a job's record, and the backup copy that StoreCompleteCopy stores for clusters with older binaries.
 func Delete(ctx context.Context, records lease.Store, job string) error {
 	for _, key := range []string{wire.JobPrefix + job, wholePrefix + job} {
 		e, err := records.Get(ctx, key)

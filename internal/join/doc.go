@@ -17,9 +17,9 @@
 //
 // The files:
 //
-//	query.go        the definition of a label; reads labels from rows and builds the label column
-//	labels.go       the labels that are held in memory, by key
-//	timeline.go     gaps between labels, and which of them are outages
+//	label_query.go        the definition of a label; reads labels from rows and builds the label column
+//	label_set.go       the labels that are held in memory, by key
+//	label_outages.go     gaps between labels, and which of them are outages
 //	event_times.go  estimates of event time that wrong times do not move
 //	join.go         the verdict on each event
 //

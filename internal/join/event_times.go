@@ -27,22 +27,22 @@ const (
 	Lookahead = 32
 )
 
-func clamp(t int64) int64 { return min(max(t, -farthest), farthest) }
+func clampTime(t int64) int64 { return min(max(t, -farthest), farthest) }
 
 // sortedValidTimes returns the times that are not NoTime, in ascending order.
 func sortedValidTimes(times []int64) []int64 {
 	out := make([]int64, 0, len(times))
 	for _, t := range times {
 		if t != NoTime {
-			out = append(out, clamp(t))
+			out = append(out, clampTime(t))
 		}
 	}
 	slices.Sort(out)
 	return out
 }
 
-// Median returns the lower median of the times that are not NoTime, and their number.
-func Median(times []int64) (median int64, n int) {
+// MedianTime returns the lower median of the times that are not NoTime, and their number.
+func MedianTime(times []int64) (median int64, n int) {
 	s := sortedValidTimes(times)
 	if len(s) == 0 {
 		return 0, 0
@@ -90,7 +90,7 @@ func (n *latestTimes) latestPlausible(tolerance int64) int64 {
 	for i := range distances {
 		distances[i] = n.times[i+1] - n.times[i]
 	}
-	medianDistance, _ := Median(distances)
+	medianDistance, _ := MedianTime(distances)
 	for i := max(len(distances)/2, len(distances)-newestWrong); i < len(distances); i++ {
 		if distances[i] > tolerance && distances[i]/newestJump > medianDistance {
 			return n.times[i]

@@ -5,22 +5,22 @@ import (
 	"slices"
 )
 
-// A Verdict determines whether an event waits, is written or is left out.
-type Verdict uint8
+// A EventVerdict determines whether an event waits, is written or is left out.
+type EventVerdict uint8
 
 // The verdicts. With any verdict other than Wait and Write, the event is left out.
 const (
-	Wait    Verdict = iota // the event's label may still arrive
-	Write                  // the event's label is final
-	Outage                 // the event's label may have been lost in an outage
-	Young                  // the event's window ends after the end of a bounded join
-	Ahead                  // the event's time is so far ahead that it would hold up the other events
-	Late                   // the event arrived after the labels for its time were dropped
-	Untimed                // the event has no time
+	Wait    EventVerdict = iota // the event's label may still arrive
+	Write                       // the event's label is final
+	Outage                      // the event's label may have been lost in an outage
+	Young                       // the event's window ends after the end of a bounded join
+	Ahead                       // the event's time is so far ahead that it would hold up the other events
+	Late                        // the event arrived after the labels for its time were dropped
+	Untimed                     // the event has no time
 )
 
 // String returns the name under which events with the verdict are counted.
-func (v Verdict) String() string {
+func (v EventVerdict) String() string {
 	return [...]string{"wait", "write", "outage", "young", "ahead", "late", "untimed"}[v]
 }
 
@@ -81,12 +81,12 @@ type labelPartition struct {
 // New returns a Join without labels, in which all events wait.
 func New(cfg Config) *Join {
 	return &Join{
-		Labels: Set{Within: cfg.Within, Function: cfg.Function}, cfg: cfg, line: newTimeline(cfg.Within, cfg.Silence),
+		Labels: Set{Within: cfg.Within, Function: cfg.Function}, cfg: cfg, line: newLabelTimeline(cfg.Within, cfg.Silence),
 		clock: -farthest, origin: farthest, passed: -farthest, reached: -farthest,
 	}
 }
 
-func (j *Join) source(p int) *eventPartition {
+func (j *Join) eventPartitionAt(p int) *eventPartition {
 	for len(j.sources) <= p {
 		j.sources = append(j.sources, eventPartition{tail: -farthest, oldest: -farthest})
 	}
@@ -99,14 +99,14 @@ func (j *Join) Resume() { j.resumed = true }
 
 // Begin records that the events begin at time t or earlier. If the label topic begins much later, the time in between
 // counts as an outage.
-func (j *Join) Begin(t int64) { j.origin = min(j.origin, clamp(t)) }
+func (j *Join) Begin(t int64) { j.origin = min(j.origin, clampTime(t)) }
 
 // EarliestTime returns the earliest time given to Begin; ok is false if there was none.
 func (j *Join) EarliestTime() (t int64, ok bool) { return j.origin, j.origin < farthest }
 
-// AddTail adds the times of a partition's last events: at least ClockRows of them, if that many exist. Call it for
+// AddLatestEventTimes adds the times of a partition's last events: at least ClockRows of them, if that many exist. Call it for
 // every partition, even an empty one, and again whenever a partition has grown.
-func (j *Join) AddTail(p int, times []int64) { j.source(p).added = times }
+func (j *Join) AddLatestEventTimes(p int, times []int64) { j.eventPartitionAt(p).added = times }
 
 // AddLabels adds the next labels of a partition. now is the wall clock time.
 func (j *Join) AddLabels(p int, labels []Label, now int64) {
@@ -116,7 +116,7 @@ func (j *Join) AddLabels(p int, labels []Label, now int64) {
 	limit := j.maxPlausibleTime(now)
 	var last []int64
 	for i, l := range labels {
-		l.Time = clamp(l.Time)
+		l.Time = clampTime(l.Time)
 		j.line.add(l.Time)
 		if j.cfg.Bounded && l.Time <= limit {
 			j.newest.add(l.Time)
@@ -136,7 +136,7 @@ func (j *Join) AddLabels(p int, labels []Label, now int64) {
 		})
 	}
 	f := &j.feeds[p]
-	f.time, _ = Median(last)
+	f.time, _ = MedianTime(last)
 	for _, t := range last {
 		f.last = [2]int64{f.last[1], t}
 	}
@@ -149,7 +149,7 @@ func (j *Join) AddLabels(p int, labels []Label, now int64) {
 // after the wall clock, or after the median time of a partition's last events if that is later.
 func (j *Join) maxPlausibleTime(now int64) int64 {
 	for i := range j.sources {
-		if t, n := Median(j.sources[i].added); n > 2 {
+		if t, n := MedianTime(j.sources[i].added); n > 2 {
 			now = max(now, t)
 		}
 	}
@@ -178,7 +178,7 @@ func (j *Join) Advance(now int64) {
 		f.idle++
 		f.earlier = [patience]int64(append(f.earlier[1:], f.time))
 	}
-	j.advanceReached()
+	j.advanceKnownWorkingTime()
 	j.dropUnneededLabels()
 	j.line.advance(j.origin, j.clock)
 	j.silent = j.line.inOutage()
@@ -200,21 +200,21 @@ func (j *Join) advanceClock() {
 			}
 		}
 		// require at least two event times, because a single time may be wrong
-		if t, n := Median(s.added[max(0, len(s.added)-ClockRows):]); n > 1 {
+		if t, n := MedianTime(s.added[max(0, len(s.added)-ClockRows):]); n > 1 {
 			s.tail = t
 		}
 		s.added = nil
 		j.clock = max(j.clock, min(s.tail, j.now))
 	}
 	if j.cfg.Bounded {
-		j.clock = clamp(j.newest.latestPlausible(j.line.shortest * j.line.tick))
+		j.clock = clampTime(j.newest.latestPlausible(j.line.shortest * j.line.tick))
 	}
 }
 
-// advanceReached updates j.reached, the latest time at which the label topic is known to have worked. It takes the
+// advanceKnownWorkingTime updates j.reached, the latest time at which the label topic is known to have worked. It takes the
 // second latest time among the last two labels of each partition, so that one wrong time has no effect. Earlier labels
 // are ignored: if their times are too late, they can fall inside an outage that began after they were appended.
-func (j *Join) advanceReached() {
+func (j *Join) advanceKnownWorkingTime() {
 	var last []int64
 	for i := range j.feeds {
 		last = append(last, j.feeds[i].last[:]...)
@@ -239,20 +239,20 @@ func (j *Join) dropUnneededLabels() {
 	if j.resumed {
 		uncounted = j.started
 	}
-	j.Labels.forget(t, uncounted)
-	j.line.forget(t)
+	j.Labels.dropLabelsBefore(t, uncounted)
+	j.line.dropTicksBefore(t)
 }
 
 // Verdict returns the verdict on an event with time t. It does not compare t with the times of neighbouring events, so
 // it never returns the verdict Ahead.
-func (j *Join) Verdict(t int64) Verdict {
+func (j *Join) Verdict(t int64) EventVerdict {
 	if j.advances == 0 {
 		return Wait
 	}
 	if t == NoTime {
 		return Untimed
 	}
-	t = clamp(t)
+	t = clampTime(t)
 	end := t + j.cfg.Within
 	if j.cfg.Bounded {
 		if end > j.clock {
@@ -289,19 +289,19 @@ func (j *Join) isOutageOver(k int) bool {
 	return k+1 < l.n && l.ticks[k] < l.tickOf(j.horizon) && (l.ticks[k] <= l.tickOf(j.reached) || l.n-k > fewLabels)
 }
 
-// Decide returns the verdicts on the next events of a partition. It stops before the first event that has to wait, or
+// DecideEvents returns the verdicts on the next events of a partition. It stops before the first event that has to wait, or
 // after n events. times holds their times, followed by the times of up to Lookahead later events. atEnd reports that
 // the partition has no further events. A call may be repeated.
-func (j *Join) Decide(p int, times []int64, n int, atEnd bool) []Verdict {
-	s := j.source(p)
+func (j *Join) DecideEvents(p int, times []int64, n int, atEnd bool) []EventVerdict {
+	s := j.eventPartitionAt(p)
 	if all := sortedValidTimes(slices.Concat(s.recent, times)); len(all) > 1 {
 		s.oldest = all[0]
 	}
-	var verdicts []Verdict
+	var verdicts []EventVerdict
 	for i, t := range times[:n] {
 		v := j.Verdict(t)
 		following := times[i+1 : min(len(times), i+1+Lookahead)]
-		if v == Wait && j.advances > 0 && (atEnd || len(following) == Lookahead) && j.isTimeTooFarAhead(s, clamp(t), following) {
+		if v == Wait && j.advances > 0 && (atEnd || len(following) == Lookahead) && j.isTimeTooFarAhead(s, clampTime(t), following) {
 			v = Ahead
 		}
 		if v == Wait {

@@ -27,7 +27,7 @@ func poisson(r *rand.Rand, end int64, peak float64, rate func(t int64) float64) 
 func loaded(cfg Config, labels []int64, end int64) *Join {
 	j := New(cfg)
 	j.Begin(monday)
-	j.AddTail(0, []int64{monday + end, monday + end, monday + end})
+	j.AddLatestEventTimes(0, []int64{monday + end, monday + end, monday + end})
 	all := make([]Label, len(labels))
 	for i, t := range labels {
 		all[i] = Label{Key: uint64(i), Time: monday + t, Match: true}
@@ -38,7 +38,7 @@ func loaded(cfg Config, labels []int64, end int64) *Join {
 }
 
 // share returns the fraction of the events between from and to that get the verdict v.
-func share(j *Join, from, to int64, v Verdict) float64 {
+func share(j *Join, from, to int64, v EventVerdict) float64 {
 	n := 0
 	for i := range int64(1000) {
 		if j.Verdict(monday+from+(to-from)*i/1000) == v {
@@ -129,7 +129,7 @@ func TestSilence(t *testing.T) {
 		labels  []int64
 		silence int64
 		end     int64
-		want    Verdict // expected verdict on an event at hour 7
+		want    EventVerdict // expected verdict on an event at hour 7
 		out     bool
 	}{
 		{"frequent labels stop", labels, 0, 12 * hour, Wait, true},
@@ -159,7 +159,7 @@ func TestEventsThatAreLeftOut(t *testing.T) {
 	const end = 12 * hour
 	j := loaded(Config{Within: 30 * minute, Silence: day}, []int64{end}, end)
 	times := []int64{monday + 365*day, monday + 6*hour, NoTime, monday + end - minute, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + end, math.MaxInt64}
-	if got, want := j.Decide(0, times, len(times), true), []Verdict{Ahead, Write, Untimed, Ahead, Write, Write, Write, Write, Write, Write, Write}; !slices.Equal(got, want) {
+	if got, want := j.DecideEvents(0, times, len(times), true), []EventVerdict{Ahead, Write, Untimed, Ahead, Write, Write, Write, Write, Write, Write, Write}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 	j.Advance(monday + end)
@@ -175,7 +175,7 @@ func TestEndOfBoundedJoin(t *testing.T) {
 		labels = append(labels, i*minute)
 	}
 	j := New(Config{Within: 30 * minute, Bounded: true})
-	j.AddTail(0, []int64{monday, monday + 100*minute, monday + 101*minute, monday + 20*day, math.MaxInt64})
+	j.AddLatestEventTimes(0, []int64{monday, monday + 100*minute, monday + 101*minute, monday + 20*day, math.MaxInt64})
 	for _, at := range append(labels, 9*day) {
 		j.AddLabels(0, []Label{{Time: monday + at}}, monday+100*day)
 	}
@@ -194,7 +194,7 @@ func TestOddLabels(t *testing.T) {
 	if s.AggregateWindow(0, 0) != 1 || s.AggregateWindow(1, 0) != 0 || s.AggregateWindow(2, 0) != 0 {
 		t.Error("only a matching label within the window counts")
 	}
-	s.Forget(100)
+	s.DropLabelsBefore(100)
 	if s.UnusedCounts() != (UnusedLabelCounts{Early: 1, Outside: 1, Lone: 1}) || len(s.byKey) != 0 {
 		t.Errorf("%+v, %d keys are left", s.UnusedCounts(), len(s.byKey))
 	}

@@ -13,16 +13,16 @@ import (
 // maxRunDigits is the maximum number of digits of an integer in a run. Such a number always fits an int64.
 const maxRunDigits = 18
 
-// AppendIntRun appends to dst the run of integers in [lo, hi] that follows an array element. It stops when dst reaches
+// AppendConsecutiveInts appends to dst the run of integers in [lo, hi] that follows an array element. It stops when dst reaches
 // its capacity.
-func (r *Reader) AppendIntRun(dst []int64, lo, hi int64) []int64 {
+func (r *Reader) AppendConsecutiveInts(dst []int64, lo, hi int64) []int64 {
 	data := r.data
 	for len(dst) < cap(dst) {
 		start := afterComma(data, r.pos)
 		if start < 0 {
 			break
 		}
-		x, end := shortInt(data, start)
+		x, end := parseShortInt(data, start)
 		if end < 0 || x < lo || x > hi {
 			break
 		}
@@ -31,17 +31,17 @@ func (r *Reader) AppendIntRun(dst []int64, lo, hi int64) []int64 {
 	return dst
 }
 
-// AppendTextRun reads the run of ASCII strings without escapes that follows an array element. It appends their contents
+// AppendConsecutiveTexts reads the run of ASCII strings without escapes that follows an array element. It appends their contents
 // to text and their end offsets to ends, and stops when ends reaches its capacity. The caller checks that the length of
 // text still fits an int32.
-func (r *Reader) AppendTextRun(text []byte, ends []int32) ([]byte, []int32) {
+func (r *Reader) AppendConsecutiveTexts(text []byte, ends []int32) ([]byte, []int32) {
 	data := r.data
 	for len(ends) < cap(ends) {
 		start := afterComma(data, r.pos)
 		if start < 0 || data[start] != '"' {
 			break
 		}
-		end := plainEnd(data, start+1)
+		end := endOfUnescapedASCII(data, start+1)
 		if end == len(data) || data[end] != '"' {
 			break
 		}
@@ -51,8 +51,8 @@ func (r *Reader) AppendTextRun(text []byte, ends []int32) ([]byte, []int32) {
 	return text, ends
 }
 
-// skipRun consumes the run of simple integers and strings, in any mixture, that follows an array element.
-func (r *Reader) skipRun() {
+// skipSimpleElements consumes the run of simple integers and strings, in any mixture, that follows an array element.
+func (r *Reader) skipSimpleElements() {
 	data := r.data
 	for {
 		start := afterComma(data, r.pos)
@@ -61,10 +61,10 @@ func (r *Reader) skipRun() {
 		}
 		var end int
 		if data[start] == '"' {
-			if end = plainEnd(data, start+1) + 1; end > len(data) || data[end-1] != '"' {
+			if end = endOfUnescapedASCII(data, start+1) + 1; end > len(data) || data[end-1] != '"' {
 				return
 			}
-		} else if _, end = shortInt(data, start); end < 0 {
+		} else if _, end = parseShortInt(data, start); end < 0 {
 			return
 		}
 		r.pos = end
@@ -83,8 +83,8 @@ func afterComma(data []byte, pos int) int {
 	return pos + 1
 }
 
-// shortInt reads an integer of at most maxRunDigits digits at pos. end is -1 if anything else is there.
-func shortInt(data []byte, pos int) (x int64, end int) {
+// parseShortInt reads an integer of at most maxRunDigits digits at pos. end is -1 if anything else is there.
+func parseShortInt(data []byte, pos int) (x int64, end int) {
 	negative := data[pos] == '-'
 	if negative {
 		pos++
@@ -102,9 +102,9 @@ func shortInt(data []byte, pos int) (x int64, end int) {
 	return x, end
 }
 
-// plainEnd returns the position of the first quote, backslash, control character or non-ASCII byte from pos on, or
+// endOfUnescapedASCII returns the position of the first quote, backslash, control character or non-ASCII byte from pos on, or
 // len(data).
-func plainEnd(data []byte, pos int) int {
+func endOfUnescapedASCII(data []byte, pos int) int {
 	const ones, high = 0x0101010101010101, 0x8080808080808080
 	for ; pos+8 <= len(data); pos += 8 {
 		// Test eight bytes at once. A byte's high bit ends up set if the byte is special. Borrows corrupt only the

@@ -17,7 +17,7 @@ func TestPlainEndFindsEachByteAtEachPlace(t *testing.T) {
 			if c == '"' || c == '\\' || c < ' ' || c >= utf8.RuneSelf {
 				want = at
 			}
-			if got := plainEnd(data, 0); got != want {
+			if got := endOfUnescapedASCII(data, 0); got != want {
 				t.Fatalf("byte %#x at %d: end %d, want %d", c, at, got, want)
 			}
 		}
@@ -53,7 +53,7 @@ func readInts(r *Reader, runs bool) (any, error) {
 		x, err := r.Int()
 		all = append(all, x)
 		if err == nil && runs {
-			all = r.AppendIntRun(all, math.MinInt64, math.MaxInt64)
+			all = r.AppendConsecutiveInts(all, math.MinInt64, math.MaxInt64)
 		}
 		return err
 	})
@@ -66,7 +66,7 @@ func readTexts(r *Reader, runs bool) (any, error) {
 		text, err = r.AppendText(text)
 		ends = append(ends, int32(len(text)))
 		if err == nil && runs {
-			text, ends = r.AppendTextRun(text, ends)
+			text, ends = r.AppendConsecutiveTexts(text, ends)
 		}
 		return err
 	})
@@ -77,7 +77,7 @@ func skipElements(r *Reader, runs bool) (any, error) {
 	return nil, r.Array(func(int) error {
 		_, err := r.Skip()
 		if err == nil && runs {
-			r.skipRun()
+			r.skipSimpleElements()
 		}
 		return err
 	})

@@ -33,8 +33,8 @@ type Reader struct {
 // New returns a Reader that reads from data. It does not copy data.
 func New(data []byte) Reader { return Reader{data: data} }
 
-// Fail returns an error with the message what and the Reader's current byte offset.
-func (r *Reader) Fail(what string) error {
+// ErrorAtOffset returns an error with the message what and the Reader's current byte offset.
+func (r *Reader) ErrorAtOffset(what string) error {
 	return &tidemill.InputError{Place: tidemill.Place{Offset: -1}, What: "JSON: " + what + " at byte " + strconv.Itoa(r.pos)}
 }
 
@@ -55,14 +55,14 @@ func (r *Reader) Next() byte {
 func (r *Reader) End() error {
 	r.Next()
 	if r.pos < len(r.data) {
-		return r.Fail("more text after the value")
+		return r.ErrorAtOffset("more text after the value")
 	}
 	return nil
 }
 
-func (r *Reader) enter() error {
+func (r *Reader) enterNesting() error {
 	if r.depth++; r.depth > maxDepth {
-		return r.Fail("nested deeper than " + strconv.Itoa(maxDepth) + " levels")
+		return r.ErrorAtOffset("nested deeper than " + strconv.Itoa(maxDepth) + " levels")
 	}
 	r.pos++
 	return nil
@@ -71,9 +71,9 @@ func (r *Reader) enter() error {
 // Object reads an object and calls field for each key. field must consume the key's value.
 func (r *Reader) Object(field func(key string) error) error {
 	if r.Next() != '{' {
-		return r.Fail("an object is expected")
+		return r.ErrorAtOffset("an object is expected")
 	}
-	if err := r.enter(); err != nil {
+	if err := r.enterNesting(); err != nil {
 		return err
 	}
 	var few [8]string
@@ -89,12 +89,12 @@ func (r *Reader) Object(field func(key string) error) error {
 				break
 			}
 			if c != ',' {
-				return r.Fail("a comma or } is expected")
+				return r.ErrorAtOffset("a comma or } is expected")
 			}
 			r.pos++
 		}
 		if r.Next() != '"' {
-			return r.Fail("a key is expected")
+			return r.ErrorAtOffset("a key is expected")
 		}
 		key, err := r.Text()
 		if err != nil {
@@ -105,7 +105,7 @@ func (r *Reader) Object(field func(key string) error) error {
 			twice = twice || k == key
 		}
 		if twice {
-			return r.Fail("key " + strconv.Quote(Clip(key)) + " is given twice")
+			return r.ErrorAtOffset("key " + strconv.Quote(TruncateForMessage(key)) + " is given twice")
 		}
 		if len(keys) < len(few) {
 			keys = append(keys, key)
@@ -114,13 +114,13 @@ func (r *Reader) Object(field func(key string) error) error {
 				many = map[string]bool{}
 			}
 			if r.keys == maxKeys {
-				return r.Fail("more than " + strconv.Itoa(maxKeys) + " keys")
+				return r.ErrorAtOffset("more than " + strconv.Itoa(maxKeys) + " keys")
 			}
 			many[key] = true
 			r.keys++
 		}
 		if r.Next() != ':' {
-			return r.Fail("a colon is expected")
+			return r.ErrorAtOffset("a colon is expected")
 		}
 		r.pos++
 		if err := field(key); err != nil {
@@ -134,12 +134,12 @@ func (r *Reader) Object(field func(key string) error) error {
 }
 
 // Array reads an array and calls the function element for each element. That function must consume the element. It may
-// also consume the elements that follow, as AppendIntRun does; the index i does not count those.
+// also consume the elements that follow, as AppendConsecutiveInts does; the index i does not count those.
 func (r *Reader) Array(element func(i int) error) error {
 	if r.Next() != '[' {
-		return r.Fail("an array is expected")
+		return r.ErrorAtOffset("an array is expected")
 	}
-	if err := r.enter(); err != nil {
+	if err := r.enterNesting(); err != nil {
 		return err
 	}
 	for i := 0; ; i++ {
@@ -149,11 +149,11 @@ func (r *Reader) Array(element func(i int) error) error {
 		}
 		if i > 0 {
 			if c != ',' {
-				return r.Fail("a comma or ] is expected")
+				return r.ErrorAtOffset("a comma or ] is expected")
 			}
 			r.pos++
 			if r.Next() == ']' {
-				return r.Fail("a value is expected")
+				return r.ErrorAtOffset("a value is expected")
 			}
 		}
 		if err := element(i); err != nil {
@@ -174,15 +174,15 @@ func (r *Reader) Text() (string, error) {
 // AppendText appends the contents of a string to dst.
 func (r *Reader) AppendText(dst []byte) ([]byte, error) {
 	if r.Next() != '"' {
-		return dst, r.Fail("a string is expected")
+		return dst, r.ErrorAtOffset("a string is expected")
 	}
 	r.pos++
 	for {
 		start := r.pos
-		r.pos = plainEnd(r.data, start)
+		r.pos = endOfUnescapedASCII(r.data, start)
 		dst = append(dst, r.data[start:r.pos]...)
 		if r.pos == len(r.data) {
-			return dst, r.Fail("the text ends within a string")
+			return dst, r.ErrorAtOffset("the text ends within a string")
 		}
 		switch c := r.data[r.pos]; {
 		case c == '"':
@@ -194,11 +194,11 @@ func (r *Reader) AppendText(dst []byte) ([]byte, error) {
 				return dst, err
 			}
 		case c < ' ':
-			return dst, r.Fail("a control character in a string")
+			return dst, r.ErrorAtOffset("a control character in a string")
 		default:
 			x, size := utf8.DecodeRune(r.data[r.pos:])
 			if x == utf8.RuneError && size == 1 {
-				return dst, r.Fail("invalid UTF-8")
+				return dst, r.ErrorAtOffset("invalid UTF-8")
 			}
 			dst = append(dst, r.data[r.pos:r.pos+size]...)
 			r.pos += size
@@ -208,7 +208,7 @@ func (r *Reader) AppendText(dst []byte) ([]byte, error) {
 
 func (r *Reader) appendUnescaped(dst []byte) ([]byte, error) {
 	if r.pos+1 >= len(r.data) {
-		return dst, r.Fail("the text ends within a string")
+		return dst, r.ErrorAtOffset("the text ends within a string")
 	}
 	c := r.data[r.pos+1]
 	switch c {
@@ -224,32 +224,32 @@ func (r *Reader) appendUnescaped(dst []byte) ([]byte, error) {
 	case 't':
 		c = '\t'
 	case 'u':
-		x := r.hex(r.pos + 2)
+		x := r.parseHex4(r.pos + 2)
 		if x < 0 {
-			return dst, r.Fail("four hexadecimal digits are expected")
+			return dst, r.ErrorAtOffset("four hexadecimal digits are expected")
 		}
 		size := 6
 		if utf16.IsSurrogate(x) {
 			low := rune(-1)
 			if p := r.pos + 6; p+1 < len(r.data) && r.data[p] == '\\' && r.data[p+1] == 'u' {
-				low = r.hex(p + 2)
+				low = r.parseHex4(p + 2)
 			}
 			if x = utf16.DecodeRune(x, low); x == utf8.RuneError {
-				return dst, r.Fail("half a surrogate pair")
+				return dst, r.ErrorAtOffset("half a surrogate pair")
 			}
 			size = 12
 		}
 		r.pos += size
 		return utf8.AppendRune(dst, x), nil
 	default:
-		return dst, r.Fail("an unknown escape")
+		return dst, r.ErrorAtOffset("an unknown escape")
 	}
 	r.pos += 2
 	return append(dst, c), nil
 }
 
-// hex parses four hexadecimal digits at position p, or returns -1 if they are not there.
-func (r *Reader) hex(p int) rune {
+// parseHex4 parses four hexadecimal digits at position p, or returns -1 if they are not there.
+func (r *Reader) parseHex4(p int) rune {
 	if p+4 > len(r.data) {
 		return -1
 	}
@@ -295,13 +295,13 @@ func (r *Reader) Number() (text []byte, whole bool, err error) {
 	if at() == '0' {
 		r.pos++
 	} else if !digits() {
-		return nil, false, r.Fail("a number is expected")
+		return nil, false, r.ErrorAtOffset("a number is expected")
 	}
 	if at() == '.' {
 		whole = false
 		r.pos++
 		if !digits() {
-			return nil, false, r.Fail("a digit is expected")
+			return nil, false, r.ErrorAtOffset("a digit is expected")
 		}
 	}
 	if c := at(); c == 'e' || c == 'E' {
@@ -311,7 +311,7 @@ func (r *Reader) Number() (text []byte, whole bool, err error) {
 			r.pos++
 		}
 		if !digits() {
-			return nil, false, r.Fail("a digit is expected")
+			return nil, false, r.ErrorAtOffset("a digit is expected")
 		}
 	}
 	return r.data[start:r.pos], whole, nil
@@ -335,7 +335,7 @@ func (r *Reader) Bool() (bool, error) {
 	case r.ConsumeLiteral("false"):
 		return false, nil
 	}
-	return false, r.Fail("true or false is expected")
+	return false, r.ErrorAtOffset("true or false is expected")
 }
 
 // Int reads a 64-bit integer. It also accepts forms such as 3.0 and 1e3.
@@ -348,11 +348,11 @@ func (r *Reader) Int() (int64, error) {
 		if x, err := strconv.ParseInt(string(text), 10, 64); err == nil {
 			return x, nil
 		}
-		return 0, r.Fail("the whole number " + Clip(string(text)) + " is out of range")
+		return 0, r.ErrorAtOffset("the whole number " + TruncateForMessage(string(text)) + " is out of range")
 	}
 	x, err := strconv.ParseFloat(string(text), 64)
 	if err != nil || math.Abs(x) >= ExactWhole || x != math.Trunc(x) {
-		return 0, r.Fail("a whole number is expected, not " + Clip(string(text)))
+		return 0, r.ErrorAtOffset("a whole number is expected, not " + TruncateForMessage(string(text)))
 	}
 	return int64(x), nil
 }
@@ -369,7 +369,7 @@ func (r *Reader) Skip() ([]byte, error) {
 		err = r.Array(func(int) error {
 			_, err := r.Skip()
 			if err == nil {
-				r.skipRun()
+				r.skipSimpleElements()
 			}
 			return err
 		})
@@ -380,15 +380,15 @@ func (r *Reader) Skip() ([]byte, error) {
 		_, _, err = r.Number()
 	case r.ConsumeLiteral("true"), r.ConsumeLiteral("false"), r.ConsumeLiteral("null"), r.ConsumeLiteral("NaN"):
 	case r.pos == len(r.data):
-		err = r.Fail("the text ends early")
+		err = r.ErrorAtOffset("the text ends early")
 	default:
-		err = r.Fail("a value is expected")
+		err = r.ErrorAtOffset("a value is expected")
 	}
 	return r.data[start:r.pos], err
 }
 
-// Clip shortens s to about 200 bytes for use in an error message.
-func Clip(s string) string {
+// TruncateForMessage shortens s to about 200 bytes for use in an error message.
+func TruncateForMessage(s string) string {
 	const most = 200
 	if len(s) <= most {
 		return s

@@ -15,7 +15,7 @@ func splitDepth(k int) int {
 	return (k + parts - 1) / parts
 }
 
-func (g *Gemm) multiplyPairs(c, a []float32, b *Panels, m int, bias []float32, relu bool, y []float32) {
+func (g *Gemm) multiplyBF16(c, a []float32, b *Panels, m int, bias []float32, relu bool, y []float32) {
 	t := b.tiling()
 	n, k, step := b.n, b.units, splitDepth(b.units)
 	count := (m + t.rows - 1) / t.rows
@@ -43,7 +43,7 @@ func (g *Gemm) multiplyPairs(c, a []float32, b *Panels, m int, bias []float32, r
 	}
 }
 
-func (g *Gemm) transposedPairs(c, a []float32, b *Panels, m, from, to int) {
+func (g *Gemm) multiplyTransposedBF16(c, a []float32, b *Panels, m, from, to int) {
 	t := b.tiling()
 	n, k, step := b.n, b.units, splitDepth(b.units)
 	count := (to - from + t.rows - 1) / t.rows
@@ -51,16 +51,16 @@ func (g *Gemm) transposedPairs(c, a []float32, b *Panels, m, from, to int) {
 		rows := (to - i) / (count - tileAt)
 		for l := 0; l < k; l += step {
 			kb := min(k-l, step)
-			g.pairTileT(a, b, m, i, rows, l, kb)
+			g.packBF16PairTileT(a, b, m, i, rows, l, kb)
 			t.runTileRowPasses(c[i*n:], g.a, b, l, tile{rows: rows, n: n, k: kb, ldc: n, ras: 1, cas: tileStride})
 		}
 		i += rows
 	}
 }
 
-// pairTileT copies a tile of A [k × m] to g.a as bfloat16 pairs, tileStride values apart. The tile starts at column i
+// packBF16PairTileT copies a tile of A [k × m] to g.a as bfloat16 pairs, tileStride values apart. The tile starts at column i
 // and at the pair of rows l.
-func (g *Gemm) pairTileT(a []float32, b *Panels, m, i, rows, l, kb int) {
+func (g *Gemm) packBF16PairTileT(a []float32, b *Panels, m, i, rows, l, kb int) {
 	g.a = grow(g.a, kb*tileStride)
 	count := min(2*kb, b.k-2*l)
 	pairs := count / 2

@@ -2,7 +2,7 @@
 // Axpy, FactorGrad, and Gemm's NN, NT and TN), and functions that turn scores into predictions and losses (Sigmoid,
 // LogLoss, Softmax, ReLU).
 //
-// The products are methods of Level, the instruction level that the caller chooses from Levels. Generic is plain Go;
+// The products are methods of Level, the instruction level that the caller chooses from SupportedLevels. Generic is plain Go;
 // the others use assembly that the module in gen generates. With the build tag noasm, only Generic is available.
 //
 // Panels is a right operand that is packed once for many products, in float32 or rounded to bfloat16. Gemm's Dense,

@@ -18,7 +18,7 @@ type Gemm struct {
 	zeros []float32 // row of zeros, the initial value of C if there is no bias
 }
 
-// NewGemm returns a Gemm for an instruction level, which must be one of Levels.
+// NewGemm returns a Gemm for an instruction level, which must be one of SupportedLevels.
 func NewGemm(l Level) *Gemm { return &Gemm{level: l} }
 
 // matrix is an operand: element (i, j) is at v[i·rs + j·cs].
@@ -27,7 +27,7 @@ type matrix struct {
 	rs, cs int
 }
 
-func checkGemm(op string, m, n, k, c, a, b int) {
+func checkGemmShapes(op string, m, n, k, c, a, b int) {
 	if m < 0 || n < 0 || k < 0 || c != m*n || a != m*k || b != k*n {
 		panic("kernel: " + op + ": slice lengths do not match the shapes")
 	}
@@ -38,9 +38,9 @@ func (g *Gemm) usesGoLoops(m, n, k int) bool {
 	return g.level == Generic || m == 0 || n == 0 || k == 0
 }
 
-// NN adds a product: C[i,j] += Σₗ A[i,l]·B[l,j], with C [m × n], A [m × k], B [k × n].
-func (g *Gemm) NN(c, a, b []float32, m, n, k int) {
-	checkGemm("NN", m, n, k, len(c), len(a), len(b))
+// AddProduct adds a product: C[i,j] += Σₗ A[i,l]·B[l,j], with C [m × n], A [m × k], B [k × n].
+func (g *Gemm) AddProduct(c, a, b []float32, m, n, k int) {
+	checkGemmShapes("NN", m, n, k, len(c), len(a), len(b))
 	switch {
 	case g.usesGoLoops(m, n, k):
 		gemmNN(c, a, b, m, n, k)
@@ -51,9 +51,9 @@ func (g *Gemm) NN(c, a, b []float32, m, n, k int) {
 	}
 }
 
-// TN adds a product: C[i,j] += Σₗ A[l,i]·B[l,j], with C [m × n], A [k × m], B [k × n].
-func (g *Gemm) TN(c, a, b []float32, m, n, k int) {
-	checkGemm("TN", m, n, k, len(c), len(a), len(b))
+// AddProductTransA adds a product: C[i,j] += Σₗ A[l,i]·B[l,j], with C [m × n], A [k × m], B [k × n].
+func (g *Gemm) AddProductTransA(c, a, b []float32, m, n, k int) {
+	checkGemmShapes("TN", m, n, k, len(c), len(a), len(b))
 	switch {
 	case g.usesGoLoops(m, n, k):
 		gemmTN(c, a, b, m, n, k)
@@ -64,9 +64,9 @@ func (g *Gemm) TN(c, a, b []float32, m, n, k int) {
 	}
 }
 
-// NT adds a product: C[i,j] += Σₗ A[i,l]·B[j,l], with C [m × n], A [m × k], B [n × k].
-func (g *Gemm) NT(c, a, b []float32, m, n, k int) {
-	checkGemm("NT", m, n, k, len(c), len(a), len(b))
+// AddProductTransB adds a product: C[i,j] += Σₗ A[i,l]·B[j,l], with C [m × n], A [m × k], B [n × k].
+func (g *Gemm) AddProductTransB(c, a, b []float32, m, n, k int) {
+	checkGemmShapes("NT", m, n, k, len(c), len(a), len(b))
 	switch {
 	case g.usesGoLoops(m, n, k):
 		gemmNT(c, a, b, m, n, k)
@@ -81,7 +81,7 @@ func (g *Gemm) NT(c, a, b []float32, m, n, k int) {
 	}
 }
 
-// gemmNN is Gemm.NN in plain Go: C[i,j] += Σₗ A[i,l]·B[l,j], with C [m × n], A [m × k], B [k × n].
+// gemmNN is Gemm.AddProduct in plain Go: C[i,j] += Σₗ A[i,l]·B[l,j], with C [m × n], A [m × k], B [k × n].
 func gemmNN(c, a, b []float32, m, n, k int) {
 	if n == 1 { // B is a column vector, so each row is one sequential sum
 		for i := range m {
@@ -107,7 +107,7 @@ func gemmNN(c, a, b []float32, m, n, k int) {
 	}
 }
 
-// gemmTN is Gemm.TN in plain Go: C[i,j] += Σₗ A[l,i]·B[l,j], with C [m × n], A [k × m], B [k × n].
+// gemmTN is Gemm.AddProductTransA in plain Go: C[i,j] += Σₗ A[l,i]·B[l,j], with C [m × n], A [k × m], B [k × n].
 func gemmTN(c, a, b []float32, m, n, k int) {
 	l := 0
 	for ; l+4 <= k; l += 4 {
@@ -138,7 +138,7 @@ func axpy4(dst []float32, a0, a1, a2, a3 float32, b []float32, n int) {
 	}
 }
 
-// gemmNT is Gemm.NT in plain Go: C[i,j] += Σₗ A[i,l]·B[j,l], with C [m × n], A [m × k], B [n × k].
+// gemmNT is Gemm.AddProductTransB in plain Go: C[i,j] += Σₗ A[i,l]·B[j,l], with C [m × n], A [m × k], B [n × k].
 func gemmNT(c, a, b []float32, m, n, k int) {
 	for i := range m {
 		dst := c[i*n : (i+1)*n]

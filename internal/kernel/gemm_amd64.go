@@ -49,7 +49,7 @@ func (g *Gemm) multiply(c []float32, a, b matrix, m, n, k int) {
 			if ahead {
 				Prefetch([]unsafe.Pointer{unsafe.Pointer(&b.v[l*n])}, (s.k*n+15)/16)
 			}
-			t.rowTiles(m, func(i, rows int) {
+			t.forEachRowTile(m, func(i, rows int) {
 				s.rows = rows
 				t.runTileRow(c[i*n:], a.v[i*a.rs+l*a.cs:], b.v[l*b.rs:], s)
 			})
@@ -111,14 +111,14 @@ func (g *Gemm) turnedRow(c, a, b []float32, n, k int) {
 	}
 }
 
-// maxTileRows returns the number of rows in the tallest tile when rowTiles divides m rows. That tile is the first one.
+// maxTileRows returns the number of rows in the tallest tile when forEachRowTile divides m rows. That tile is the first one.
 func (t tiling) maxTileRows(m int) int {
 	count := (m + t.rows - 1) / t.rows
 	return (m + count - 1) / count
 }
 
-// rowTiles divides m rows into as few tiles as possible, with nearly equal sizes, and calls do for each.
-func (t tiling) rowTiles(m int, do func(i, rows int)) {
+// forEachRowTile divides m rows into as few tiles as possible, with nearly equal sizes, and calls do for each.
+func (t tiling) forEachRowTile(m int, do func(i, rows int)) {
 	count := (m + t.rows - 1) / t.rows
 	base, extra := m/count, m%count
 	for i, at := 0, 0; i < count; i++ {
@@ -142,7 +142,7 @@ type tile struct {
 // runTileRow runs the micro-kernels of one row of tiles.
 func (t tiling) runTileRow(c, a, b []float32, s tile) {
 	if t.level == AVX2 && s.ras == 1 && s.step == 1 && s.rows > t.tallest && s.n%t.width == 0 {
-		t.rowOfColumns(c, a, b, s)
+		t.multiplyColumnMajorTileRow(c, a, b, s)
 		return
 	}
 	for j := 0; j < s.n; {

@@ -18,13 +18,13 @@ type product struct {
 }
 
 var products = []product{
-	{"NN", (*Gemm).NN,
+	{"NN", (*Gemm).AddProduct,
 		func(a []float32, i, l, m, k int) float32 { return a[i*k+l] },
 		func(b []float32, l, j, n, k int) float32 { return b[l*n+j] }},
-	{"TN", (*Gemm).TN,
+	{"TN", (*Gemm).AddProductTransA,
 		func(a []float32, i, l, m, k int) float32 { return a[l*m+i] },
 		func(b []float32, l, j, n, k int) float32 { return b[l*n+j] }},
-	{"NT", (*Gemm).NT,
+	{"NT", (*Gemm).AddProductTransB,
 		func(a []float32, i, l, m, k int) float32 { return a[i*k+l] },
 		func(b []float32, l, j, n, k int) float32 { return b[j*k+l] }},
 }
@@ -79,7 +79,7 @@ func fma(x, y, z float32) float32 {
 }
 
 func TestGemmEveryLength(t *testing.T) {
-	for _, level := range Levels() {
+	for _, level := range SupportedLevels() {
 		r := rand.New(rand.NewPCG(2, 2))
 		g := NewGemm(level)
 		for _, p := range products {
@@ -102,7 +102,7 @@ func TestGemmProperty(t *testing.T) {
 			rapid.Check(t, func(rt *rapid.T) {
 				size := rapid.IntRange(0, 60)
 				m, n, k := size.Draw(rt, "m"), size.Draw(rt, "n"), size.Draw(rt, "k")
-				g := NewGemm(rapid.SampledFrom(Levels()).Draw(rt, "level"))
+				g := NewGemm(rapid.SampledFrom(SupportedLevels()).Draw(rt, "level"))
 				r := rand.New(rand.NewPCG(rapid.Uint64().Draw(rt, "seed"), 0))
 				checkProduct(rt, p, g, r, m, n, k)
 			})
@@ -112,14 +112,14 @@ func TestGemmProperty(t *testing.T) {
 
 // In a product with one column, each element equals the result of Dot, regardless of the other rows.
 func TestGemmOfOneColumnIsDot(t *testing.T) {
-	for _, level := range Levels()[1:] {
+	for _, level := range SupportedLevels()[1:] {
 		r := rand.New(rand.NewPCG(4, 4))
 		g := NewGemm(level)
 		for k := 1; k < 150; k++ {
 			a, _ := guarded(r, 5*k)
 			b, _ := guarded(r, k)
 			c := make([]float32, 5)
-			g.NN(c, a, b, 5, 1, k)
+			g.AddProduct(c, a, b, 5, 1, k)
 			for i, v := range c {
 				if want := level.Dot(a[i*k:(i+1)*k], b); v != want {
 					t.Fatalf("%v, length %d: %v, Dot says %v", level, k, v, want)
@@ -132,7 +132,7 @@ func TestGemmOfOneColumnIsDot(t *testing.T) {
 // A row of C has the same bits regardless of the other rows, and regardless of earlier products by the same Gemm.
 func TestGemmOfPartsOfABatch(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		level := rapid.SampledFrom(Levels()).Draw(t, "level")
+		level := rapid.SampledFrom(SupportedLevels()).Draw(t, "level")
 		size := rapid.IntRange(1, 70)
 		m, n, k := size.Draw(t, "m"), size.Draw(t, "n"), size.Draw(t, "k")
 		lo := rapid.IntRange(0, m-1).Draw(t, "lo")
@@ -143,7 +143,7 @@ func TestGemmOfPartsOfABatch(t *testing.T) {
 		c, _ := guarded(r, m*n)
 		part := append([]float32(nil), c[lo*n:hi*n]...)
 		g := NewGemm(level)
-		for _, gemm := range []func(g *Gemm, c, a, b []float32, m, n, k int){(*Gemm).NN, (*Gemm).NT} {
+		for _, gemm := range []func(g *Gemm, c, a, b []float32, m, n, k int){(*Gemm).AddProduct, (*Gemm).AddProductTransB} {
 			gemm(g, c, a, b, m, n, k)
 			gemm(g, part, a[lo*k:hi*k], b, hi-lo, n, k)
 			for i, v := range part {
@@ -159,7 +159,7 @@ func TestGemmOfPartsOfABatch(t *testing.T) {
 // and layers of 256 and 128 units.
 func BenchmarkGemm(b *testing.B) {
 	r := rand.New(rand.NewPCG(3, 3))
-	for _, level := range Levels() {
+	for _, level := range SupportedLevels() {
 		g := NewGemm(level)
 		for _, s := range [][3]int{{512, 256, 429}, {2048, 256, 429}, {2048, 128, 256}, {512, 64, 160}, {2048, 512, 13}, {2048, 1, 128}, {1, 256, 429}} {
 			for _, p := range products {

@@ -85,8 +85,8 @@ func ProbeCells(weights []*float32, c *Cells, rows []int32, size int) {
 	}
 }
 
-// IDOf returns the id that precedes the weights in a cell.
-func IDOf(weights *float32) uint64 {
+// CellID returns the id that precedes the weights in a cell.
+func CellID(weights *float32) uint64 {
 	id := (*[2]uint32)(unsafe.Add(unsafe.Pointer(weights), -8))
 	return uint64(id[0]) | uint64(id[1])<<32
 }
@@ -161,7 +161,7 @@ func probeCells(weights []*float32, c *Cells, rows []int32) {
 
 func probeWeights(dst []float32, dim int, weights []*float32, ids []uint64) int {
 	for i, id := range ids {
-		if weights[i] == nil || IDOf(weights[i]) != id {
+		if weights[i] == nil || CellID(weights[i]) != id {
 			return i
 		}
 		copy(dst[i*dim:(i+1)*dim], unsafe.Slice(weights[i], dim))
@@ -171,7 +171,7 @@ func probeWeights(dst []float32, dim int, weights []*float32, ids []uint64) int 
 
 func probeMarked(weights []*float32, ids []uint64, rows []int32, marks []uint64) int {
 	for i, id := range ids {
-		if weights[i] == nil || IDOf(weights[i]) != id {
+		if weights[i] == nil || CellID(weights[i]) != id {
 			return i
 		}
 		if row := int(rows[i]); row>>6 >= len(marks) || marks[row>>6]>>(row&63)&1 == 0 {

@@ -1,12 +1,12 @@
 package kernel
 
-// HasSHA256 reports whether this machine and build support the function SHA256.
+// HasSHA256 reports whether this machine and build support the function SHA256EightMessages.
 func HasSHA256() bool { return hasSHA256() }
 
-// SHA256 updates the SHA-256 states (FIPS 180-4) of eight messages with their next 64-byte blocks. state[w][m] is word
+// SHA256EightMessages updates the SHA-256 states (FIPS 180-4) of eight messages with their next 64-byte blocks. state[w][m] is word
 // w of the state of message m, and messages[m] points to its blocks. Without SHA instructions, hashing time is
 // dominated by rotations. Vectors rotate eight words at once, so eight messages take little longer than one.
-func SHA256(state *[8][8]uint32, messages *[8]*byte, blocks int) {
+func SHA256EightMessages(state *[8][8]uint32, messages *[8]*byte, blocks int) {
 	if blocks > 0 {
 		sha256At(state, messages, blocks)
 	}

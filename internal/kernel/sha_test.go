@@ -31,7 +31,7 @@ func TestSHA256(t *testing.T) {
 				state[w][m] = v
 			}
 		}
-		SHA256(&state, &at, blocks)
+		SHA256EightMessages(&state, &at, blocks)
 		for m := range at {
 			var got [32]byte
 			for w := range state {
@@ -63,7 +63,7 @@ func BenchmarkSHA256(b *testing.B) {
 		}
 		b.SetBytes(8 * int64(len(data)))
 		for b.Loop() {
-			SHA256(&state, &at, len(data)/64)
+			SHA256EightMessages(&state, &at, len(data)/64)
 		}
 	})
 }

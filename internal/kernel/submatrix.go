@@ -3,10 +3,10 @@ package kernel
 // This file computes products on parts of larger matrices. They are meant for few rows or columns, so they do not pack
 // their operands.
 
-// ColumnsTN adds a product to n columns of a larger matrix: C[i,j] += Σₗ A[l,i]·B[l,j], with C [m × n], A [k × m] and B
+// AddProductTransAToColumns adds a product to n columns of a larger matrix: C[i,j] += Σₗ A[l,i]·B[l,j], with C [m × n], A [k × m] and B
 // [k × n]. c starts at the first element of C, and its rows are ldc values apart. Elements are summed in the same order
 // as in TN.
-func (g *Gemm) ColumnsTN(c []float32, ldc int, a, b []float32, m, n, k int) {
+func (g *Gemm) AddProductTransAToColumns(c []float32, ldc int, a, b []float32, m, n, k int) {
 	if m < 0 || n < 0 || k < 0 || ldc < n || m > 0 && len(c) < (m-1)*ldc+n || len(a) != k*m || len(b) != k*n {
 		panic("kernel: ColumnsTN: slice lengths do not match the shapes")
 	}
@@ -25,10 +25,10 @@ func (g *Gemm) ColumnsTN(c []float32, ldc int, a, b []float32, m, n, k int) {
 // boundary.
 type Part struct{ Row, Rows, Column, Columns int }
 
-// PartNN multiplies A with a block of B: C[i,j] = start[j] + Σₗ A[i,l]·B[Row+l,Column+j]. C is [m × Columns] with rows
+// MultiplySubmatrix multiplies A with a block of B: C[i,j] = start[j] + Σₗ A[i,l]·B[Row+l,Column+j]. C is [m × Columns] with rows
 // ldc values apart, A is [m × Rows], and start is [Columns], or nil for zeros. B must have the precision Float32.
 // Elements are summed in the same order as in NT, beginning with start.
-func (g *Gemm) PartNN(c []float32, ldc int, a []float32, b *Panels, m int, part Part, start []float32) {
+func (g *Gemm) MultiplySubmatrix(c []float32, ldc int, a []float32, b *Panels, m int, part Part, start []float32) {
 	k, n := part.Rows, part.Columns
 	if g.level != b.level || b.precision != Float32 {
 		panic("kernel: PartNN: panels of another level or precision")

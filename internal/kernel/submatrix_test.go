@@ -8,7 +8,7 @@ import (
 
 // Products on parts of matrices give the same bits as whole products.
 func TestPartsOfProducts(t *testing.T) {
-	for _, level := range Levels() {
+	for _, level := range SupportedLevels() {
 		r := rand.New(rand.NewPCG(8, 8))
 		g := NewGemm(level)
 		for n := range 70 {
@@ -27,7 +27,7 @@ func TestPartsOfProducts(t *testing.T) {
 				}
 				was := append([]float32(nil), wide...)
 				if m > 0 {
-					g.ColumnsTN(wide, ldc, a, b, m, n, k)
+					g.AddProductTransAToColumns(wide, ldc, a, b, m, n, k)
 				}
 				want := append([]float32(nil), part...)
 				ordered(level, want, m, n, k, func(i, l int) float32 { return a[l*m+i] }, func(l, j int) float32 { return b[l*n+j] })
@@ -36,7 +36,7 @@ func TestPartsOfProducts(t *testing.T) {
 					sameBits(t, level, "what lies beside them", wide[i*ldc+n:(i+1)*ldc], was[i*ldc+n:(i+1)*ldc])
 				}
 
-				// Test a range of B's rows, packed by both Pack and PackT.
+				// Test a range of B's rows, packed by both Pack and PackTransposed.
 				const before, after = 2, 1
 				whole, wholeGuard := guarded(r, (before+k+after)*n)
 				turned := make([]float32, len(whole))
@@ -50,12 +50,12 @@ func TestPartsOfProducts(t *testing.T) {
 				want = make([]float32, m*n)
 				ordered(level, want, m, n, k, func(i, l int) float32 { return x[i*k+l] }, func(l, j int) float32 { return whole[(before+l)*n+j] })
 				for name, pack := range map[string]func(p *Panels){
-					"rows": func(p *Panels) { p.Pack(whole) }, "turned rows": func(p *Panels) { p.PackT(turned) },
+					"rows": func(p *Panels) { p.Pack(whole) }, "turned rows": func(p *Panels) { p.PackTransposed(turned) },
 				} {
 					var p Panels
 					p.Reset(level, Float32, n, before+k+after)
 					pack(&p)
-					g.PartNN(c, n, x, &p, m, Part{Row: before, Rows: k, Columns: n}, nil)
+					g.MultiplySubmatrix(c, n, x, &p, m, Part{Row: before, Rows: k, Columns: n}, nil)
 					sameBits(t, level, name, c, want)
 				}
 				for _, intact := range []func(*testing.T){aGuard, bGuard, intact, wholeGuard, cGuard} {
@@ -68,7 +68,7 @@ func TestPartsOfProducts(t *testing.T) {
 
 // A product with a block of B matches that block of the whole product, and changes nothing outside it.
 func TestPartNN(t *testing.T) {
-	for _, level := range Levels() {
+	for _, level := range SupportedLevels() {
 		r := rand.New(rand.NewPCG(9, 9))
 		g := NewGemm(level)
 		const k, n, beside = 40, 150, 3
@@ -93,7 +93,7 @@ func TestPartNN(t *testing.T) {
 					}
 					ordered(level, want, m, part.Columns, part.Rows, func(i, l int) float32 { return a[i*part.Rows+l] },
 						func(l, j int) float32 { return whole[(part.Row+l)*n+part.Column+j] })
-					g.PartNN(wide, ldc, a, &p, m, part, start)
+					g.MultiplySubmatrix(wide, ldc, a, &p, m, part, start)
 					for i := range m {
 						sameBits(t, level, "part", wide[i*ldc:][:part.Columns], want[i*part.Columns:(i+1)*part.Columns])
 						sameBits(t, level, "what lies beside it", wide[i*ldc+part.Columns:(i+1)*ldc], was[i*ldc+part.Columns:(i+1)*ldc])
@@ -130,7 +130,7 @@ func ordered(level Level, c []float32, m, n, k int, a, b func(i, j int) float32)
 func BenchmarkParts(b *testing.B) {
 	const ids, units, dim, width = 48, 64, 16, 256
 	r := rand.New(rand.NewPCG(5, 5))
-	for _, level := range Levels() {
+	for _, level := range SupportedLevels() {
 		g := NewGemm(level)
 		sums, _ := guarded(r, ids*units)
 		embeddings, _ := guarded(r, ids*dim)
@@ -139,7 +139,7 @@ func BenchmarkParts(b *testing.B) {
 		grads, _ := guarded(r, ids*dim)
 		var p Panels
 		p.Reset(level, Float32, dim, width)
-		p.PackT(weight)
+		p.PackTransposed(weight)
 		run := func(name string, do func()) {
 			b.Run(fmt.Sprintf("level=%v/op=%s", level, name), func(b *testing.B) {
 				for b.Loop() {
@@ -152,8 +152,10 @@ func BenchmarkParts(b *testing.B) {
 		var q Panels
 		q.Reset(level, Float32, width, dim)
 		q.Pack(first)
-		run("first", func() { g.PartNN(sums, units, embeddings, &q, ids, Part{Rows: dim, Column: 64, Columns: units}, nil) })
-		run("ColumnsTN", func() { g.ColumnsTN(dw, width, embeddings, sums, dim, units, ids) })
-		run("PartNN", func() { g.PartNN(grads, dim, sums, &p, ids, Part{Row: 64, Rows: units, Columns: dim}, nil) })
+		run("first", func() {
+			g.MultiplySubmatrix(sums, units, embeddings, &q, ids, Part{Rows: dim, Column: 64, Columns: units}, nil)
+		})
+		run("ColumnsTN", func() { g.AddProductTransAToColumns(dw, width, embeddings, sums, dim, units, ids) })
+		run("PartNN", func() { g.MultiplySubmatrix(grads, dim, sums, &p, ids, Part{Row: 64, Rows: units, Columns: dim}, nil) })
 	}
 }

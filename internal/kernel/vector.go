@@ -67,9 +67,9 @@ func (l Level) Axpy(dst []float32, alpha float32, x []float32) {
 	}
 }
 
-// AxpySquares adds t = alpha·x[i] and its square: sum[i] += t, squares[i] += t². It is the
+// AxpyAndSumSquares adds t = alpha·x[i] and its square: sum[i] += t, squares[i] += t². It is the
 // inner loop of a factorisation machine.
-func (l Level) AxpySquares(sum, squares []float32, alpha float32, x []float32) {
+func (l Level) AxpyAndSumSquares(sum, squares []float32, alpha float32, x []float32) {
 	checkLen("AxpySquares", len(sum), len(x))
 	checkLen("AxpySquares", len(squares), len(x))
 	if l != Generic && len(x) > 0 {

@@ -38,7 +38,7 @@ func near(t *testing.T, what string, got float32, want, magnitude float64) {
 }
 
 func TestVectorsAgainstFloat64(t *testing.T) {
-	for _, level := range Levels() {
+	for _, level := range SupportedLevels() {
 		t.Run(level.String(), func(t *testing.T) { vectorsAgainstFloat64(t, level) })
 	}
 }
@@ -66,7 +66,7 @@ func vectorsAgainstFloat64(t *testing.T, level Level) {
 
 		copy(was, y)
 		squares := append([]float32(nil), q...)
-		level.AxpySquares(y, q, alpha, x)
+		level.AxpyAndSumSquares(y, q, alpha, x)
 		for i := range y {
 			a := float64(alpha) * float64(x[i])
 			near(t, "AxpySquares sum", y[i], float64(was[i])+a, math.Abs(float64(was[i]))+math.Abs(a))
@@ -129,7 +129,7 @@ func vectorsAgainstFloat64(t *testing.T, level Level) {
 }
 
 func TestNaNStays(t *testing.T) {
-	for _, level := range Levels() {
+	for _, level := range SupportedLevels() {
 		t.Run(level.String(), func(t *testing.T) { nanStays(t, level) })
 	}
 }
@@ -180,16 +180,16 @@ func TestLengthsAreChecked(t *testing.T) {
 		"Dot":         func() { level.Dot(two, three) },
 		"Squares":     func() { level.SquaredNorms(two, three) },
 		"Axpy":        func() { level.Axpy(three, 1, two) },
-		"AxpySquares": func() { level.AxpySquares(two, three, 1, two) },
+		"AxpySquares": func() { level.AxpyAndSumSquares(two, three, 1, two) },
 		"Add":         func() { level.Add(two, three) },
 		"ReLU":        func() { level.ReLU(two, three) },
 		"ReLUGrad":    func() { level.ReLUGrad(two, three) },
 		"FactorGrad":  func() { level.FactorGrad(two, two, three, 1, 1) },
 		"Sigmoid":     func() { Sigmoid(three, two) },
 		"Softmax":     func() { Softmax(three, two) },
-		"NN":          func() { g.NN(two, two, three, 1, 2, 1) },
-		"TN":          func() { g.TN(two, two, two, 2, 2, 1) },
-		"NT":          func() { g.NT(two, two, two, -1, -2, -1) },
+		"NN":          func() { g.AddProduct(two, two, three, 1, 2, 1) },
+		"TN":          func() { g.AddProductTransA(two, two, two, 2, 2, 1) },
+		"NT":          func() { g.AddProductTransB(two, two, two, -1, -2, -1) },
 	} {
 		func() {
 			defer func() {

@@ -16,15 +16,15 @@ import (
 
 // measurement is the outcome of one run of one system. whole_file.py prints it as JSON.
 type measurement struct {
-	Seconds    float64 `json:"seconds"`
-	CPUSeconds float64 `json:"cpu_seconds"`
-	PeakBytes  int64   `json:"max_rss_bytes"`
-	Loss       float64 `json:"loss"`
-	Stages     []stage `json:"stages"`
+	Seconds    float64      `json:"seconds"`
+	CPUSeconds float64      `json:"cpu_seconds"`
+	PeakBytes  int64        `json:"max_rss_bytes"`
+	Loss       float64      `json:"loss"`
+	Stages     []learnStage `json:"stages"`
 }
 
-// stage is a stage as `tidemill learn --json` prints it.
-type stage struct {
+// learnStage is a stage as `tidemill learn --json` prints it.
+type learnStage struct {
 	Name       string  `json:"name"`
 	Seconds    float64 `json:"seconds"`
 	CPUSeconds float64 `json:"cpu_seconds"`
@@ -47,8 +47,8 @@ func (m *measurement) metrics(rows int64) map[string]float64 {
 	return out
 }
 
-// measure runs one system once.
-func (b *benchmark) measure(ctx context.Context, system string, in input) (*measurement, error) {
+// measureSystem runs one system once.
+func (b *benchmark) measureSystem(ctx context.Context, system string, in generatedFiles) (*measurement, error) {
 	if system == Own {
 		return b.measureLearn(ctx, in)
 	}
@@ -63,7 +63,7 @@ func (b *benchmark) measure(ctx context.Context, system string, in input) (*meas
 }
 
 // measureLearn times `tidemill learn` from the start of its process to the end, on an empty data directory.
-func (b *benchmark) measureLearn(ctx context.Context, in input) (_ *measurement, err error) {
+func (b *benchmark) measureLearn(ctx context.Context, in generatedFiles) (_ *measurement, err error) {
 	dir, err := os.MkdirTemp(b.Dir, "node")
 	if err != nil {
 		return nil, err
@@ -74,19 +74,19 @@ func (b *benchmark) measureLearn(ctx context.Context, in input) (_ *measurement,
 		return nil, err
 	}
 	var result struct {
-		Model  string  `json:"model"`
-		Stages []stage `json:"stages"`
+		Model  string       `json:"model"`
+		Stages []learnStage `json:"stages"`
 	}
 	if err := json.Unmarshal(out, &result); err != nil {
 		return nil, fmt.Errorf("the output of learn: %w", err)
 	}
 	m := &measurement{Seconds: used.Seconds, CPUSeconds: used.CPUSeconds, PeakBytes: used.PeakBytes, Stages: result.Stages}
-	m.Loss, err = b.servedLoss(ctx, dir, result.Model, in.test)
+	m.Loss, err = b.measureServedLogLoss(ctx, dir, result.Model, in.test)
 	return m, err
 }
 
-// servedLoss starts a node on the data directory dir, and returns the log loss of its answers for the rows of a file.
-func (b *benchmark) servedLoss(ctx context.Context, dir, model, rows string) (_ float64, err error) {
+// measureServedLogLoss starts a node on the data directory dir, and returns the log loss of its answers for the rows of a file.
+func (b *benchmark) measureServedLogLoss(ctx context.Context, dir, model, rows string) (_ float64, err error) {
 	n, err := launch.StartChild(launch.Command{Program: b.Binary, DataDir: dir})
 	if err != nil {
 		return 0, err

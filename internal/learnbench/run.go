@@ -34,8 +34,8 @@ type Config struct {
 // Own is the name of Tidemill among the systems.
 const Own = "tidemill"
 
-// Systems returns the names of the systems that can be measured.
-func Systems() []string { return []string{Own, "lightgbm", "catboost", "vw"} }
+// SystemNames returns the names of the systems that can be measured.
+func SystemNames() []string { return []string{Own, "lightgbm", "catboost", "vw"} }
 
 // minRows is the least number of rows of clicks. It leaves the other tables enough rows to have every class.
 const minRows = 20_000
@@ -57,8 +57,8 @@ func (c *Config) validate() (tables []Table, err error) {
 		}
 	}
 	for _, s := range c.Systems {
-		if !slices.Contains(Systems(), s) {
-			return nil, tidemill.Invalid("there is no system %q", "use "+strings.Join(Systems(), ", "), s)
+		if !slices.Contains(SystemNames(), s) {
+			return nil, tidemill.Invalid("there is no system %q", "use "+strings.Join(SystemNames(), ", "), s)
 		}
 	}
 	if c.Rows < minRows {
@@ -75,7 +75,7 @@ func Run(ctx context.Context, cfg Config) (*report.Report, error) {
 		return nil, err
 	}
 	b := &benchmark{Config: cfg, report: report.New("learn", "The whole way from a file to a model, for `tidemill learn` and other systems.")}
-	if err := b.install(ctx); err != nil {
+	if err := b.installPeerSystems(ctx); err != nil {
 		return nil, err
 	}
 	for _, t := range tables {
@@ -107,8 +107,8 @@ func lockFiles(system string) []string {
 	return []string{"parquet", "tables", "boosting"}
 }
 
-// install sets up the peers, and drops those from b.Systems whose packages are missing.
-func (b *benchmark) install(ctx context.Context) (err error) {
+// installPeerSystems sets up the peers, and drops those from b.Systems whose packages are missing.
+func (b *benchmark) installPeerSystems(ctx context.Context) (err error) {
 	var locks []string
 	for _, s := range b.Systems {
 		locks = append(locks, lockFiles(s)...)
@@ -132,15 +132,15 @@ func (b *benchmark) install(ctx context.Context) (err error) {
 	return nil
 }
 
-// input is a generated file, and the file of the rows that follow.
-type input struct {
+// generatedFiles is a generated file, and the file of the rows that follow.
+type generatedFiles struct {
 	Table
 	train, test string
 }
 
 // measureAllSystems writes a table in one format, and measures all systems on it.
 func (b *benchmark) measureAllSystems(ctx context.Context, t Table, format string) error {
-	in := input{t, filepath.Join(b.Dir, t.Name+"."+format), filepath.Join(b.Dir, "later."+format)}
+	in := generatedFiles{t, filepath.Join(b.Dir, t.Name+"."+format), filepath.Join(b.Dir, "later."+format)}
 	defer os.Remove(in.train)
 	defer os.Remove(in.test)
 	rows := b.Rows / t.Fewer
@@ -162,7 +162,7 @@ func (b *benchmark) measureAllSystems(ctx context.Context, t Table, format strin
 				continue
 			}
 			b.Say("running " + system)
-			m, err := b.measure(ctx, system, in)
+			m, err := b.measureSystem(ctx, system, in)
 			switch {
 			case err == nil:
 				b.report.Add(name(system), rows, m.metrics(rows))

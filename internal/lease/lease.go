@@ -75,7 +75,7 @@ const MaxValue = 1 << 20
 // Check rejects keys and values that not every Store implementation supports. A key has 1 to 256 characters from
 // [A-Za-z0-9-_=/.], has no empty part between dots, and does not begin with "_".
 func Check(key string, value []byte) error {
-	if err := checkKey(key); err != "" {
+	if err := invalidKeyReason(key); err != "" {
 		return tidemill.Invalid("key %.80q %s", "use 1 to 256 of letters, digits, - _ = / and single dots inside", key, err)
 	}
 	if len(value) > MaxValue {
@@ -85,7 +85,7 @@ func Check(key string, value []byte) error {
 	return nil
 }
 
-func checkKey(key string) string {
+func invalidKeyReason(key string) string {
 	switch {
 	case key == "":
 		return "is empty"

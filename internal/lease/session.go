@@ -95,21 +95,21 @@ func (s *Session) Epoch() uint64 {
 	return s.epoch
 }
 
-// Valid reports whether the lease is held according to this process's monotonic clock. The lease is valid for TTL −
-// Margin after the start of the last successful renewal. Call Valid immediately before acting as the owner.
-func (s *Session) Valid() bool {
+// IsHeld reports whether the lease is held according to this process's monotonic clock. The lease is valid for TTL −
+// Margin after the start of the last successful renewal. Call IsHeld immediately before acting as the owner.
+func (s *Session) IsHeld() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return time.Now().Before(s.deadline)
 }
 
-// Confirm verifies with the store that the lease is still held. It triggers a renewal, and returns nil once a renewal
+// ConfirmHeld verifies with the store that the lease is still held. It triggers a renewal, and returns nil once a renewal
 // that began after the call has succeeded. Any later holder acquires the lease after that renewal. So data read before
 // Confirm was written by this holder or an earlier one, and a compare-and-set on its revision can never overwrite a
 // later holder's write, however delayed it is. Valid cannot guarantee this, because a clock may stop or go back.
 //
 // The error wraps tidemill.ErrFenced if the lease is lost, or tidemill.ErrUnavailable if ctx has ended.
-func (s *Session) Confirm(ctx context.Context) error {
+func (s *Session) ConfirmHeld(ctx context.Context) error {
 	s.mu.Lock()
 	after := s.started
 	s.mu.Unlock()
@@ -152,7 +152,7 @@ func (s *Session) SetValue(value []byte) error {
 
 // Run acquires the lease, waiting while another process holds it, and renews it until ctx ends. It then deletes the
 // entry, so that the next holder need not wait for it to expire. Run returns nil if ctx ended, and an error that wraps
-// tidemill.ErrFenced if the lease was lost. After it returns, Valid is false.
+// tidemill.ErrFenced if the lease was lost. After it returns, IsHeld is false.
 func (s *Session) Run(ctx context.Context) error {
 	rev, err := s.acquire(ctx)
 	if err != nil {
@@ -280,13 +280,13 @@ func (s *Session) renew(ctx context.Context, rev uint64) (uint64, error) {
 		s.started++
 		value := s.value
 		s.mu.Unlock()
-		next, err := s.update(ctx, value, rev, ttl, deadline)
+		next, err := s.writeEntry(ctx, value, rev, ttl, deadline)
 		switch {
 		case err == nil:
 			rev, failed = next, false
 			s.mu.Lock()
 			if !time.Now().Before(deadline) {
-				// The process was paused past the deadline, so Valid may already have returned false. A lease that was
+				// The process was paused past the deadline, so IsHeld may already have returned false. A lease that was
 				// seen as lost must stay lost.
 				s.mu.Unlock()
 				return rev, fmt.Errorf("lease %s was renewed, but the response arrived after the lease's deadline: %w", s.key, tidemill.ErrFenced)
@@ -309,9 +309,9 @@ func (s *Session) renew(ctx context.Context, rev uint64) (uint64, error) {
 	}
 }
 
-// update writes the entry, and gives up at the deadline. If ctx ends during the write, the write gets a short time to
+// writeEntry writes the entry, and gives up at the deadline. If ctx ends during the write, the write gets a short time to
 // finish, so that the release can use the new revision.
-func (s *Session) update(ctx context.Context, value []byte, rev uint64, ttl time.Duration, deadline time.Time) (uint64, error) {
+func (s *Session) writeEntry(ctx context.Context, value []byte, rev uint64, ttl time.Duration, deadline time.Time) (uint64, error) {
 	uctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() {

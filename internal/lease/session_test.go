@@ -108,7 +108,7 @@ func TestSessionHoldsAndReleases(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		a, aDone := start(t, ctx, store, "a")
 		synctest.Wait()
-		if !closed(a.Acquired()) || !a.Valid() || a.Epoch() == 0 {
+		if !closed(a.Acquired()) || !a.IsHeld() || a.Epoch() == 0 {
 			t.Fatal("a free lease was not acquired at once")
 		}
 		bctx, bcancel := context.WithCancel(t.Context())
@@ -116,7 +116,7 @@ func TestSessionHoldsAndReleases(t *testing.T) {
 		epoch := a.Epoch()
 		for range 100 {
 			<-time.After(ttl / 7)
-			if !a.Valid() || b.Valid() || closed(b.Acquired()) || closed(a.Lost()) {
+			if !a.IsHeld() || b.IsHeld() || closed(b.Acquired()) || closed(a.Lost()) {
 				t.Fatal("the holder changed")
 			}
 		}
@@ -133,11 +133,11 @@ func TestSessionHoldsAndReleases(t *testing.T) {
 		}
 		cancel()
 		synctest.Wait()
-		if err := <-aDone; err != nil || a.Valid() || !closed(a.Lost()) {
-			t.Fatalf("after its context: %v, valid %v", err, a.Valid())
+		if err := <-aDone; err != nil || a.IsHeld() || !closed(a.Lost()) {
+			t.Fatalf("after its context: %v, valid %v", err, a.IsHeld())
 		}
-		if !b.Valid() || b.Epoch() <= epoch {
-			t.Fatalf("a released lease was not taken over at once: valid %v, epoch %d after %d", b.Valid(), b.Epoch(), epoch)
+		if !b.IsHeld() || b.Epoch() <= epoch {
+			t.Fatalf("a released lease was not taken over at once: valid %v, epoch %d after %d", b.IsHeld(), b.Epoch(), epoch)
 		}
 		bcancel()
 		<-bDone
@@ -155,7 +155,7 @@ func TestSessionAnsweredLate(t *testing.T) {
 		way.mode.Store(fine)
 		<-s.Acquired()
 		for range 20 {
-			if !s.Valid() || closed(s.Lost()) {
+			if !s.IsHeld() || closed(s.Lost()) {
 				t.Fatal("the lease was given up without an attempt to renew it")
 			}
 			<-time.After(ttl / 7)
@@ -173,12 +173,12 @@ func TestSessionStoodStill(t *testing.T) {
 		s, done := start(t, t.Context(), way, "a")
 		<-s.Acquired()
 		way.mode.Store(stall)
-		for s.Valid() {
+		for s.IsHeld() {
 			<-time.After(ttl / 100)
 		}
 		way.mode.Store(fine)
 		for !closed(s.Lost()) {
-			if s.Valid() {
+			if s.IsHeld() {
 				t.Fatal("a lost lease is valid again")
 			}
 			<-time.After(ttl / 100)
@@ -201,9 +201,9 @@ func TestSessionCutOff(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				b, bDone := start(t, ctx, store, "b")
 				way.mode.Store(mode)
-				for !b.Valid() {
+				for !b.IsHeld() {
 					<-time.After(10 * time.Millisecond)
-					if a.Valid() && b.Valid() {
+					if a.IsHeld() && b.IsHeld() {
 						t.Fatal("two holders")
 					}
 				}
@@ -232,7 +232,7 @@ func TestSessionRidesOut(t *testing.T) {
 			<-time.After(1300 * time.Millisecond)
 			way.mode.Store(fine)
 			<-time.After(2 * time.Second)
-			if !a.Valid() {
+			if !a.IsHeld() {
 				t.Fatal("lost")
 			}
 		}
@@ -255,13 +255,13 @@ func TestSessionTaken(t *testing.T) {
 		if err := store.Delete(t.Context(), "leader", e.Revision); err != nil {
 			t.Fatal(err)
 		}
-		if err := <-done; !errors.Is(err, tidemill.ErrFenced) || a.Valid() || !closed(a.Lost()) {
-			t.Fatalf("after its entry was deleted: %v, valid %v", err, a.Valid())
+		if err := <-done; !errors.Is(err, tidemill.ErrFenced) || a.IsHeld() || !closed(a.Lost()) {
+			t.Fatalf("after its entry was deleted: %v, valid %v", err, a.IsHeld())
 		}
 	})
 }
 
-// TestSessionConfirm checks that Confirm needs a response from the store. It fails if another process has the lease or
+// TestSessionConfirm checks that ConfirmHeld needs a response from the store. It fails if another process has the lease or
 // the store does not respond.
 func TestSessionConfirm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -274,7 +274,7 @@ func TestSessionConfirm(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Confirm(ctx); err != nil {
+		if err := s.ConfirmHeld(ctx); err != nil {
 			t.Fatal(err)
 		}
 		if e, err := store.Get(ctx, "leader"); err != nil || e.Revision <= before.Revision {
@@ -282,7 +282,7 @@ func TestSessionConfirm(t *testing.T) {
 		}
 		way.mode.Store(hang) // a renewal that is still in progress does not count as confirmation
 		short, over := context.WithTimeout(ctx, ttl/6)
-		if err := s.Confirm(short); !errors.Is(err, tidemill.ErrUnavailable) {
+		if err := s.ConfirmHeld(short); !errors.Is(err, tidemill.ErrUnavailable) {
 			t.Fatalf("confirmed by nobody: %v", err)
 		}
 		over()
@@ -297,7 +297,7 @@ func TestSessionConfirm(t *testing.T) {
 		if _, err := store.Create(ctx, "leader", []byte("b")); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Confirm(ctx); !errors.Is(err, tidemill.ErrFenced) {
+		if err := s.ConfirmHeld(ctx); !errors.Is(err, tidemill.ErrFenced) {
 			t.Fatalf("confirmed although another holds it: %v", err)
 		}
 		cancel()
@@ -401,7 +401,7 @@ func contend(t *testing.T, processes int, faults []fault) (problem string) {
 		holder := -1
 		for i := range holders {
 			s := holders[i].Load()
-			if s == nil || !s.Valid() {
+			if s == nil || !s.IsHeld() {
 				continue
 			}
 			if holder >= 0 {
@@ -448,7 +448,7 @@ func TestSessionHold(t *testing.T) {
 			stop()
 			<-ctx.Done()
 			<-time.After(10 * time.Second) // simulates a handover that outlasts the context
-			if !s.Valid() {
+			if !s.IsHeld() {
 				t.Error("the lease does not outlast the context")
 			}
 			return nil
@@ -463,7 +463,7 @@ func TestSessionHold(t *testing.T) {
 		err = hold(t.Context(), time.Second, func(ctx context.Context, s *lease.Session) error {
 			way.mode.Store(refuse)
 			<-ctx.Done()
-			if s.Valid() {
+			if s.IsHeld() {
 				t.Error("work ends before the lease is lost")
 			}
 			return nil
@@ -492,11 +492,11 @@ func TestSessionWithChangingTTL(t *testing.T) {
 		b, _ := start(t, t.Context(), store, "b")
 		way.mode.Store(refuse)
 		<-time.After(50 * time.Second)
-		if !a.Valid() || closed(b.Acquired()) {
+		if !a.IsHeld() || closed(b.Acquired()) {
 			t.Fatal("a lease of a minute did not outlast 50 s")
 		}
 		way.mode.Store(fine)
-		if err := a.Confirm(t.Context()); err != nil {
+		if err := a.ConfirmHeld(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -504,8 +504,8 @@ func TestSessionWithChangingTTL(t *testing.T) {
 		way.mode.Store(mute)
 		shortened := time.Now()
 		<-b.Acquired()
-		if a.Valid() || time.Since(shortened) > 2*ttl {
-			t.Errorf("the lease changed hands after %v; the former holder trusts it: %v", time.Since(shortened), a.Valid())
+		if a.IsHeld() || time.Since(shortened) > 2*ttl {
+			t.Errorf("the lease changed hands after %v; the former holder trusts it: %v", time.Since(shortened), a.IsHeld())
 		}
 		if err := <-done; !errors.Is(err, tidemill.ErrFenced) {
 			t.Error(err)

@@ -14,9 +14,9 @@ import (
 // drivers are the engines that a spec can name.
 var drivers = map[string]func() engine.Driver{native.Name: native.Driver, tensorflow.Name: tensorflow.Driver}
 
-// Engines returns the drivers of all engines, including unavailable ones, whose Err gives the reason. It loads the
+// EngineDrivers returns the drivers of all engines, including unavailable ones, whose Err gives the reason. It loads the
 // engines' libraries.
-func Engines() []engine.Driver {
+func EngineDrivers() []engine.Driver {
 	var all []engine.Driver
 	for _, name := range engine.Names() {
 		all = append(all, drivers[name]())
@@ -26,10 +26,10 @@ func Engines() []engine.Driver {
 
 // Profiles lists the numeric profiles that this process can offer. GPU profiles come first, and each engine's profiles
 // are ordered fastest first.
-func Profiles() []string { return append(cuda.Driver().Profiles, EngineProfiles()...) }
+func Profiles() []string { return append(cuda.Driver().Profiles, CPUNumericProfiles()...) }
 
-// EngineProfiles lists the numeric profiles that this process can offer without a GPU. It does not load the GPU driver.
-func EngineProfiles() []string {
+// CPUNumericProfiles lists the numeric profiles that this process can offer without a GPU. It does not load the GPU driver.
+func CPUNumericProfiles() []string {
 	var all []string
 	for _, name := range engine.Names() {
 		all = append(all, drivers[name]().Profiles...)
@@ -40,8 +40,8 @@ func EngineProfiles() []string {
 // CountGPUs returns how many GPUs this machine has.
 func CountGPUs() int { return len(cuda.Driver().Devices) }
 
-// FindGPUs searches for GPUs again if none were found or they failed, and reports whether any are available.
-func FindGPUs() bool { return cuda.Again() }
+// RetryGPUDiscovery searches for GPUs again if none were found or they failed, and reports whether any are available.
+func RetryGPUDiscovery() bool { return cuda.Again() }
 
 // EngineOf returns the name of the engine that a spec uses.
 func EngineOf(s *tidemill.Spec) string {

@@ -48,20 +48,20 @@ func (m *Model) CPUFallback() (engine.Model, error) {
 // HasLearnedState reports whether the model has learned state besides its parameters, such as feature statistics. If so, one
 // shard of the job (the home shard) keeps that state as an engine.LearnedState, and the transformation of rows depends on
 // it.
-func (m *Model) HasLearnedState() bool { return m.learner() != nil || m.Plan.HasLearnedState() }
+func (m *Model) HasLearnedState() bool { return m.statefulEngine() != nil || m.Plan.HasLearnedState() }
 
 // EngineOwnsState reports whether the model's learned state belongs to its engine, rather than to its feature transforms.
-func (m *Model) EngineOwnsState() bool { return m.learner() != nil }
+func (m *Model) EngineOwnsState() bool { return m.statefulEngine() != nil }
 
-// learner returns the engine as an engine.StatefulModel, or nil if it is not one.
-func (m *Model) learner() engine.StatefulModel {
+// statefulEngine returns the engine as an engine.StatefulModel, or nil if it is not one.
+func (m *Model) statefulEngine() engine.StatefulModel {
 	l, _ := m.Engine.(engine.StatefulModel)
 	return l
 }
 
 // NewLearned returns the initial learned state. The state is empty if the model learns only parameters.
 func (m *Model) NewLearned() engine.LearnedState {
-	if l := m.learner(); l != nil {
+	if l := m.statefulEngine(); l != nil {
 		return l.NewLearned()
 	}
 	return m.Plan.NewState()
@@ -69,7 +69,7 @@ func (m *Model) NewLearned() engine.LearnedState {
 
 // LoadLearned decodes the output of Learned.AppendBinary, or returns an error that wraps tidemill.ErrCorrupt.
 func (m *Model) LoadLearned(data []byte) (engine.LearnedState, error) {
-	if l := m.learner(); l != nil {
+	if l := m.statefulEngine(); l != nil {
 		return l.LoadLearned(data)
 	}
 	return m.Plan.LoadState(data)
@@ -108,7 +108,7 @@ func CompileWithOptions(spec *tidemill.Spec, schema *arrow.Schema, o engine.Opti
 			return nil, err
 		}
 	}
-	plan, memory, err := Plans(spec, schema)
+	plan, memory, err := CompileFeaturesAndWindows(spec, schema)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func CompileWithOptions(spec *tidemill.Spec, schema *arrow.Schema, o engine.Opti
 	start := func(compile func(*tidemill.Spec, engine.Shape, engine.Options) (engine.Model, error), o engine.Options) (engine.Model, error) {
 		eng, err := compile(spec, plan.Shape(), o)
 		if err == nil && plan.StartsFromLabelStats() {
-			eng = engine.NewStarting(eng, spec)
+			eng = engine.NewBaselineStartModel(eng, spec)
 		}
 		return eng, err
 	}
@@ -135,16 +135,16 @@ func CompileWithOptions(spec *tidemill.Spec, schema *arrow.Schema, o engine.Opti
 	if err != nil {
 		return nil, err
 	}
-	if err := m.chooseRules(); err != nil {
+	if err := m.chooseUpdateRules(); err != nil {
 		m.Close()
 		return nil, err
 	}
 	return m, nil
 }
 
-// Plans compiles the feature transforms of a spec, and the windowed aggregates that are added to rows before those
+// CompileFeaturesAndWindows compiles the feature transforms of a spec, and the windowed aggregates that are added to rows before those
 // transforms. The second plan is nil if the spec uses only the topic's own columns.
-func Plans(spec *tidemill.Spec, schema *arrow.Schema) (*feature.Plan, *windowed.Plan, error) {
+func CompileFeaturesAndWindows(spec *tidemill.Spec, schema *arrow.Schema) (*feature.Plan, *windowed.Plan, error) {
 	var memory *windowed.Plan
 	if windowed.KeepsKeyState(spec) && schema != nil {
 		m, err := windowed.Compile(spec, schema, nil)
@@ -167,10 +167,10 @@ func (m *Model) Close() {
 	}
 }
 
-// chooseRules sets the update rules of tables and tensors, and the parameter layout that these rules require.
-func (m *Model) chooseRules() (err error) {
+// chooseUpdateRules sets the update rules of tables and tensors, and the parameter layout that these rules require.
+func (m *Model) chooseUpdateRules() (err error) {
 	spec, eng := m.Spec, m.Engine
-	learner := m.learner()
+	learner := m.statefulEngine()
 	if learner == nil {
 		if m.Dense, err = optimizer("optimizer.dense", spec.Optimizer.Dense); err != nil {
 			return err

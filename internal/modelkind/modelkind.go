@@ -51,8 +51,8 @@ func OfFile(path string) Kind {
 	return Of(head)
 }
 
-// CheckTrained returns an error unless the file is an exported model, or a readable model of another library.
-func CheckTrained(data []byte) error {
+// CheckReadableModel returns an error unless the file is an exported model, or a readable model of another library.
+func CheckReadableModel(data []byte) error {
 	switch Of(data) {
 	case Exported:
 		return nil

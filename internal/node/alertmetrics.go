@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// alertCollector reads the metrics that operators alert on, such as job states, drift and loss, on each scrape.
-type alertCollector struct{ n *Node }
+// alertingMetricsCollector reads the metrics that operators alert on, such as job states, drift and loss, on each scrape.
+type alertingMetricsCollector struct{ n *Node }
 
 var (
 	jobState    = prometheus.NewDesc("tidemill_trainer_job_state", "Whether each job is running, paused or failed: 1 for the state that it is in. Reported by the leading trainer.", []string{"job", "state"}, nil)
@@ -38,7 +38,7 @@ var (
 var contenderLabels = []string{"model", "version", "trained_by"}
 
 // Describe implements prometheus.Collector.
-func (alertCollector) Describe(c chan<- *prometheus.Desc) {
+func (alertingMetricsCollector) Describe(c chan<- *prometheus.Desc) {
 	c <- jobState
 	c <- certExpiry
 	c <- drift
@@ -57,7 +57,7 @@ func (alertCollector) Describe(c chan<- *prometheus.Desc) {
 }
 
 // Collect implements prometheus.Collector.
-func (k alertCollector) Collect(c chan<- prometheus.Metric) {
+func (k alertingMetricsCollector) Collect(c chan<- prometheus.Metric) {
 	if t := k.n.local.trainer.Load(); t != nil {
 		for job, is := range t.States() {
 			for _, state := range []string{tidemill.JobRunning, tidemill.JobPaused, tidemill.JobFailed} {
@@ -78,12 +78,12 @@ func (k alertCollector) Collect(c chan<- prometheus.Metric) {
 			}
 		}
 		for _, of := range j.Measured() {
-			collectQuality(c, &of)
+			collectContenderQuality(c, &of)
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), servedWithin)
 		defer cancel()
 		for model, s := range j.Served(ctx) {
-			collectServed(c, model, s)
+			collectServedLoss(c, model, s)
 		}
 	}
 	if !drifts { // emit a 0, so that "no drift" differs from "no such metric"
@@ -104,7 +104,7 @@ func (k alertCollector) Collect(c chan<- prometheus.Metric) {
 // servedWithin limits the time that a scrape spends reading the losses of finished jobs from the store.
 const servedWithin = time.Second
 
-func collectServed(c chan<- prometheus.Metric, model string, s *tidemill.ServedLoss) {
+func collectServedLoss(c chan<- prometheus.Metric, model string, s *tidemill.ServedLoss) {
 	values := map[*prometheus.Desc]float64{served: s.Loss, baseline: s.Baseline, atDelay: 0}
 	if s.AtDelay {
 		values[atDelay] = 1
@@ -114,7 +114,7 @@ func collectServed(c chan<- prometheus.Metric, model string, s *tidemill.ServedL
 	}
 }
 
-func collectQuality(c chan<- prometheus.Metric, of *wire.Contender) {
+func collectContenderQuality(c chan<- prometheus.Metric, of *wire.Contender) {
 	q := of.Recent
 	if q == nil {
 		return

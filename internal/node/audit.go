@@ -41,16 +41,16 @@ func isAccessDenied(err error) bool {
 	return err != nil && (errors.Is(err, tidemill.ErrDenied) || status.Code(err) == codes.Unauthenticated)
 }
 
-// auditCall logs a finished gRPC call if its callTable entry requires that, or if the call was refused. A forwarded
+// auditGRPCCall logs a finished gRPC call if its callTable entry requires that, or if the call was refused. A forwarded
 // call is logged by each node that it passes through, because a caller could falsely claim that its call was forwarded.
-func (n *Node) auditCall(ctx context.Context, c rpc.Finished) {
+func (n *Node) auditGRPCCall(ctx context.Context, c rpc.FinishedCall) {
 	e := callEntryFor(c.Method, c.Request)
 	if e.effect != changes && e.effect != appends && !isAccessDenied(c.Err) {
 		return
 	}
 	r := auditRecord{verb: cmp.Or(e.verb, c.Method), tls: rpc.PeerTLS(ctx), took: c.Took, err: c.Err}
-	r.readFields(c.Request)
-	r.readSubject(c.Request, c.Reply)
+	r.fillFromCommonFields(c.Request)
+	r.fillFromSpecialRequests(c.Request, c.Reply)
 	if r.dry && !isAccessDenied(c.Err) {
 		return
 	}
@@ -60,28 +60,28 @@ func (n *Node) auditCall(ctx context.Context, c rpc.Finished) {
 	if e.effect != changes {
 		ctx = logthrottle.ThrottleAllLevels(ctx)
 	}
-	n.audit(ctx, &r)
+	n.writeAuditRecord(ctx, &r)
 }
 
-// auditRequest logs an HTTP request if err is a refusal.
-func (n *Node) auditRequest(req *http.Request, err error) {
+// auditRefusedHTTPRequest logs an HTTP request if err is a refusal.
+func (n *Node) auditRefusedHTTPRequest(req *http.Request, err error) {
 	if isAccessDenied(err) {
-		n.audit(logthrottle.ThrottleAllLevels(req.Context()), &auditRecord{verb: req.Method + " " + req.URL.Path, model: req.PathValue("model"), topic: req.PathValue("topic"), from: req.RemoteAddr, tls: req.TLS, err: err})
+		n.writeAuditRecord(logthrottle.ThrottleAllLevels(req.Context()), &auditRecord{verb: req.Method + " " + req.URL.Path, model: req.PathValue("model"), topic: req.PathValue("topic"), from: req.RemoteAddr, tls: req.TLS, err: err})
 	}
 }
 
-// audit writes a record to the node's log.
-func (n *Node) audit(ctx context.Context, r *auditRecord) {
+// writeAuditRecord writes a record to the node's log.
+func (n *Node) writeAuditRecord(ctx context.Context, r *auditRecord) {
 	var certificate []string
 	if r.tls != nil && len(r.tls.VerifiedChains) > 0 {
-		certificate = rpc.StateRoles(*r.tls)
+		certificate = rpc.RolesFromTLSState(*r.tls)
 		if name := r.tls.PeerCertificates[0].Subject.CommonName; len(certificate) != 1 || certificate[0] != name {
 			certificate = append(certificate, name)
 		}
 	}
 	token, outcome := "", "done"
 	if n.access != nil {
-		token = n.access.TokenName(ctx)
+		token = n.access.RuleNameForToken(ctx)
 	}
 	if isAccessDenied(r.err) {
 		outcome = "refused: " + r.err.Error()

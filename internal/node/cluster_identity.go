@@ -44,19 +44,19 @@ type clusterIdentity struct {
 	Begins bool `json:"begins,omitempty"`
 }
 
-// parseIdentity parses the record of the cluster's name. part describes the record's source, for error messages.
-func parseIdentity(b []byte, part string) (clusterIdentity, error) {
+// parseClusterIdentity parses the record of the cluster's name. part describes the record's source, for error messages.
+func parseClusterIdentity(b []byte, part string) (clusterIdentity, error) {
 	var i clusterIdentity
-	if backup.IsMarker(b) {
-		return i, incompleteRestore(part)
+	if backup.IsRestoreMarker(b) {
+		return i, incompleteRestoreError(part)
 	}
-	if err := snapshot.Unseal(b, &i); err != nil || i.ID == "" {
+	if err := snapshot.DecodeChecksummed(b, &i); err != nil || i.ID == "" {
 		return i, fmt.Errorf("the name of the cluster cannot be read: %w", tidemill.ErrCorrupt)
 	}
 	return i, nil
 }
 
-func readIdentity(dir string) (clusterIdentity, error) {
+func readClusterIdentity(dir string) (clusterIdentity, error) {
 	b, err := os.ReadFile(filepath.Join(dir, clusterKey))
 	if errors.Is(err, os.ErrNotExist) {
 		return clusterIdentity{}, nil
@@ -64,15 +64,15 @@ func readIdentity(dir string) (clusterIdentity, error) {
 	if err != nil {
 		return clusterIdentity{}, fmt.Errorf("read the cluster's name in the data directory: %w", patherr.Cause(err))
 	}
-	i, err := parseIdentity(b, "the data directory")
+	i, err := parseClusterIdentity(b, "the data directory")
 	if err != nil && !errors.Is(err, ErrIncompleteRestore) {
 		return i, fmt.Errorf("file %s in the data directory: %w", clusterKey, err)
 	}
 	return i, err
 }
 
-func writeIdentity(dir string, i clusterIdentity) error {
-	b, err := snapshot.Seal(i)
+func writeClusterIdentity(dir string, i clusterIdentity) error {
+	b, err := snapshot.EncodeChecksummed(i)
 	if err != nil {
 		return err
 	}
@@ -82,19 +82,19 @@ func writeIdentity(dir string, i clusterIdentity) error {
 func writeClusterFile(dir string, b []byte) error {
 	tmp := filepath.Join(dir, clusterKey+".tmp")
 	if err := os.WriteFile(tmp, b, 0o600); err != nil {
-		return dirError(err)
+		return dataDirWriteError(err)
 	}
 	return os.Rename(tmp, filepath.Join(dir, clusterKey))
 }
 
-// CheckStream returns an error if the stream belongs to a different cluster than the node in the data directory dir. If
+// CheckStreamBelongsToCluster returns an error if the stream belongs to a different cluster than the node in the data directory dir. If
 // the directory has no cluster name, or the stream cannot be read, it returns nil.
-func CheckStream(ctx context.Context, nc *nats.Conn, dir string) error {
-	own, err := readIdentity(dir)
+func CheckStreamBelongsToCluster(ctx context.Context, nc *nats.Conn, dir string) error {
+	own, err := readClusterIdentity(dir)
 	if err != nil || own.ID == "" {
 		return err
 	}
-	there, err := ClusterOf(ctx, nc)
+	there, err := ClusterNameOfStream(ctx, nc)
 	switch {
 	case errors.Is(err, jetstream.ErrKeyNotFound), errors.Is(err, jetstream.ErrBucketNotFound):
 	case errors.Is(err, ErrIncompleteRestore):
@@ -119,8 +119,8 @@ func errWrongCluster(id, part, of string) error {
 		id, part, is, id, tidemill.ErrConflict)
 }
 
-// streamIdentity returns the cluster name stored in the stream, or "" if there is none.
-func (n *Node) streamIdentity(ctx context.Context) (string, error) {
+// clusterNameInStream returns the cluster name stored in the stream, or "" if there is none.
+func (n *Node) clusterNameInStream(ctx context.Context) (string, error) {
 	e, err := n.records.Get(ctx, clusterKey)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return "", nil
@@ -128,11 +128,11 @@ func (n *Node) streamIdentity(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	i, err := parseIdentity(e.Value, "the stream")
+	i, err := parseClusterIdentity(e.Value, "the stream")
 	return i.ID, err
 }
 
-func storeIdentity(ctx context.Context, b *blob.Bucket) (string, error) {
+func clusterNameInStore(ctx context.Context, b *blob.Bucket) (string, error) {
 	data, err := b.ReadAll(ctx, clusterBlob)
 	if gcerrors.Code(err) == gcerrors.NotFound {
 		return "", nil
@@ -140,7 +140,7 @@ func storeIdentity(ctx context.Context, b *blob.Bucket) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read the cluster's name in the store: %w: %w", tidemill.ErrUnavailable, err)
 	}
-	i, err := parseIdentity(data, "the object store")
+	i, err := parseClusterIdentity(data, "the object store")
 	return i.ID, err
 }
 
@@ -177,15 +177,15 @@ func (v storedClusterNames) agreedName(anew string, fresh func() string) (string
 	return v.stream, nil
 }
 
-// mayFoundCluster reports whether this node may create a cluster. A node with role stream may. If the stream is
+// mayCreateCluster reports whether this node may create a cluster. A node with role stream may. If the stream is
 // external, so may any node with direct access to the store.
-func (c *Config) mayFoundCluster() bool {
-	return c.hasRole(RoleStream) || c.StreamURL != "" && c.holdsStore()
+func (c *Config) mayCreateCluster() bool {
+	return c.hasRole(RoleStream) || c.StreamURL != "" && c.accessesStoreDirectly()
 }
 
-// holdsStore reports whether this node accesses the object store directly, and so must verify which cluster the store
+// accessesStoreDirectly reports whether this node accesses the object store directly, and so must verify which cluster the store
 // belongs to.
-func (c *Config) holdsStore() bool { return c.hostsStore() || c.hasStoreURL() }
+func (c *Config) accessesStoreDirectly() bool { return c.hostsStore() || c.hasStoreURL() }
 
 // foundingTimeout is how long another node may take to write a new cluster's name to the stream and the store.
 const foundingTimeout = 10 * time.Second
@@ -193,44 +193,44 @@ const foundingTimeout = 10 * time.Second
 // errRaced means that another node has named a new cluster at the same time.
 var errRaced = fmt.Errorf("another node is creating the same cluster; start this one again: %w", tidemill.ErrConflict)
 
-// joinIdentity determines which cluster this node belongs to. It returns an error if the stream or the store is
+// resolveClusterIdentity determines which cluster this node belongs to. It returns an error if the stream or the store is
 // unexpectedly empty, or belongs to another cluster.
-func (n *Node) joinIdentity(ctx context.Context) error {
+func (n *Node) resolveClusterIdentity(ctx context.Context) error {
 	for began := time.Now(); ; retry.Sleep(ctx, 100*time.Millisecond) {
-		raced, err := n.tryIdentity(ctx)
+		raced, err := n.tryResolveClusterIdentity(ctx)
 		if err == nil || !raced || time.Since(began) > foundingTimeout || ctx.Err() != nil {
 			return err
 		}
 	}
 }
 
-// tryIdentity is one attempt of joinIdentity. raced reports that the error may be temporary, because another node may
+// tryResolveClusterIdentity is one attempt of resolveClusterIdentity. raced reports that the error may be temporary, because another node may
 // be writing a new cluster's name.
-func (n *Node) tryIdentity(ctx context.Context) (raced bool, err error) {
-	own, err := readIdentity(n.cfg.DataDir)
+func (n *Node) tryResolveClusterIdentity(ctx context.Context) (raced bool, err error) {
+	own, err := readClusterIdentity(n.cfg.DataDir)
 	if err != nil {
 		return false, err
 	}
 	v := storedClusterNames{dir: own.ID}
-	if v.stream, err = n.streamIdentity(ctx); err != nil {
+	if v.stream, err = n.clusterNameInStream(ctx); err != nil {
 		return false, err
 	}
-	if n.cfg.holdsStore() || n.cfg.mayFoundCluster() {
-		if v.store, err = storeIdentity(ctx, n.bucket); err != nil {
+	if n.cfg.accessesStoreDirectly() || n.cfg.mayCreateCluster() {
+		if v.store, err = clusterNameInStore(ctx, n.bucket); err != nil {
 			return false, err
 		}
 	}
-	if !n.cfg.mayFoundCluster() {
-		id, err := v.nameForJoiningNode(n.cfg.BeginAnew, n.cfg.holdsStore())
+	if !n.cfg.mayCreateCluster() {
+		id, err := v.nameForJoiningNode(n.cfg.BeginAnew, n.cfg.accessesStoreDirectly())
 		if err != nil || id == "" {
 			return false, err
 		}
-		if n.cfg.holdsStore() && v.store != id { // the store's cluster name can differ only with --begin-anew
-			if err := n.nameStore(ctx, id, false); err != nil {
+		if n.cfg.accessesStoreDirectly() && v.store != id { // the store's cluster name can differ only with --begin-anew
+			if err := n.writeClusterNameToStore(ctx, id, false); err != nil {
 				return false, err
 			}
 		}
-		return false, n.saveIdentity(clusterIdentity{ID: id, Epoch: own.Epoch})
+		return false, n.saveAndAnnounceClusterName(clusterIdentity{ID: id, Epoch: own.Epoch})
 	}
 	if v.jobs, err = n.hasJobs(ctx); err != nil { // a NATS cluster cannot list a bucket that another node has only just created
 		return n.cfg.StreamURL != "" && errors.Is(err, tidemill.ErrUnavailable), err
@@ -248,25 +248,25 @@ func (n *Node) tryIdentity(ctx context.Context) (raced bool, err error) {
 		return n.cfg.StreamURL != "" && own.ID == "" && v.stream == "", err
 	}
 	if v.store != id || v.stream != id {
-		if err := n.saveIdentity(clusterIdentity{ID: id, Epoch: own.Epoch, Telling: true, Begins: begins}); err != nil {
+		if err := n.saveAndAnnounceClusterName(clusterIdentity{ID: id, Epoch: own.Epoch, Telling: true, Begins: begins}); err != nil {
 			return false, err
 		}
 	}
 	if v.store != id {
 		// Several nodes may create the same cluster at once. The first to write to the store wins.
-		if err := n.nameStore(ctx, id, begins); errors.Is(err, errRaced) {
+		if err := n.writeClusterNameToStore(ctx, id, begins); errors.Is(err, errRaced) {
 			return true, n.withdrawClusterName()
 		} else if err != nil {
 			return false, err
 		}
 	}
 	if v.stream != id {
-		if err := n.nameStream(ctx, id); err != nil {
+		if err := n.writeClusterNameToStream(ctx, id); err != nil {
 			return false, err
 		}
 	}
 	n.fresh = begins && !v.jobs
-	return false, n.saveIdentity(clusterIdentity{ID: id, Epoch: own.Epoch})
+	return false, n.saveAndAnnounceClusterName(clusterIdentity{ID: id, Epoch: own.Epoch})
 }
 
 // nameForJoiningNode returns the cluster name for a node that cannot create a cluster, or "" if the name is not known yet. The
@@ -283,17 +283,17 @@ func (v storedClusterNames) nameForJoiningNode(anew string, held bool) (string, 
 	return v.stream, nil
 }
 
-// nameStore writes the cluster's name to the store. With create, it returns errRaced instead of overwriting another
+// writeClusterNameToStore writes the cluster's name to the store. With create, it returns errRaced instead of overwriting another
 // name.
-func (n *Node) nameStore(ctx context.Context, id string, create bool) error {
-	record, err := snapshot.Seal(clusterIdentity{ID: id})
+func (n *Node) writeClusterNameToStore(ctx context.Context, id string, create bool) error {
+	record, err := snapshot.EncodeChecksummed(clusterIdentity{ID: id})
 	if err != nil {
 		return err
 	}
 	err = n.bucket.WriteAll(ctx, clusterBlob, record, &blob.WriterOptions{ContentType: "application/json", IfNotExist: create})
 	if create && gcerrors.Code(err) == gcerrors.FailedPrecondition {
 		// An earlier attempt whose response was lost may have written the name.
-		if there, rerr := storeIdentity(ctx, n.bucket); rerr != nil || there == id {
+		if there, rerr := clusterNameInStore(ctx, n.bucket); rerr != nil || there == id {
 			return rerr
 		}
 		return errRaced
@@ -304,8 +304,8 @@ func (n *Node) nameStore(ctx context.Context, id string, create bool) error {
 	return nil
 }
 
-func (n *Node) nameStream(ctx context.Context, id string) error {
-	record, err := snapshot.Seal(clusterIdentity{ID: id})
+func (n *Node) writeClusterNameToStream(ctx context.Context, id string) error {
+	record, err := snapshot.EncodeChecksummed(clusterIdentity{ID: id})
 	if err != nil {
 		return err
 	}
@@ -321,7 +321,7 @@ func (n *Node) nameStream(ctx context.Context, id string) error {
 func (n *Node) withdrawClusterName() error {
 	n.identity = clusterIdentity{}
 	if err := os.Remove(filepath.Join(n.cfg.DataDir, clusterKey)); err != nil {
-		return dirError(err)
+		return dataDirWriteError(err)
 	}
 	return errRaced
 }
@@ -331,11 +331,11 @@ func (n *Node) hasJobs(ctx context.Context) (bool, error) {
 	return len(jobs) > 0, err
 }
 
-// saveIdentity stores the cluster's name in the data directory, and announces it by gossip.
-func (n *Node) saveIdentity(i clusterIdentity) error {
+// saveAndAnnounceClusterName stores the cluster's name in the data directory, and announces it by gossip.
+func (n *Node) saveAndAnnounceClusterName(i clusterIdentity) error {
 	n.identity = i
-	if was, err := readIdentity(n.cfg.DataDir); err != nil || was != i {
-		if err := writeIdentity(n.cfg.DataDir, i); err != nil {
+	if was, err := readClusterIdentity(n.cfg.DataDir); err != nil || was != i {
+		if err := writeClusterIdentity(n.cfg.DataDir, i); err != nil {
 			return err
 		}
 	}
@@ -347,11 +347,11 @@ func (n *Node) saveIdentity(i clusterIdentity) error {
 	return n.updateGossip(func(m *cluster.Member) { m.Cluster = i.ID })
 }
 
-// awaitOwnStream waits while the stream does not belong to this node's cluster, because continuing on an empty stream
+// waitForOwnClusterStream waits while the stream does not belong to this node's cluster, because continuing on an empty stream
 // would recover nothing. It returns early when ctx ends.
-func (n *Node) awaitOwnStream(ctx context.Context) {
+func (n *Node) waitForOwnClusterStream(ctx context.Context) {
 	for loggedAt := (time.Time{}); ctx.Err() == nil; retry.Sleep(ctx, time.Second) {
-		there, err := n.streamIdentity(ctx)
+		there, err := n.clusterNameInStream(ctx)
 		if errors.Is(err, ErrIncompleteRestore) {
 			continue
 		}
@@ -359,15 +359,15 @@ func (n *Node) awaitOwnStream(ctx context.Context) {
 			return // a stream error will surface when the lease is acquired
 		}
 		v := storedClusterNames{dir: n.identity.ID, stream: there}
-		if n.cfg.holdsStore() {
-			if v.store, err = storeIdentity(ctx, n.bucket); err != nil {
+		if n.cfg.accessesStoreDirectly() {
+			if v.store, err = clusterNameInStore(ctx, n.bucket); err != nil {
 				n.log.Warn("cannot read which cluster the object store belongs to", "err", err)
 				continue
 			}
 		}
-		id, err := v.nameForJoiningNode("", n.cfg.holdsStore())
+		id, err := v.nameForJoiningNode("", n.cfg.accessesStoreDirectly())
 		if err == nil {
-			if err := n.saveIdentity(clusterIdentity{ID: id, Epoch: n.identity.Epoch}); err != nil {
+			if err := n.saveAndAnnounceClusterName(clusterIdentity{ID: id, Epoch: n.identity.Epoch}); err != nil {
 				n.log.Warn("could not save the cluster's name", "err", err)
 			}
 			return
@@ -414,13 +414,13 @@ func (n *Node) watchForLostVolume(ctx context.Context) error {
 	}
 }
 
-// saveEpoch stores a lease's epoch in the data directory, so that later leases start above it.
-func (n *Node) saveEpoch(epoch uint64) {
+// saveLeaseEpoch stores a lease's epoch in the data directory, so that later leases start above it.
+func (n *Node) saveLeaseEpoch(epoch uint64) {
 	if epoch <= n.identity.Epoch || n.identity.ID == "" {
 		return
 	}
 	n.identity.Epoch = epoch
-	if err := writeIdentity(n.cfg.DataDir, n.identity); err != nil {
+	if err := writeClusterIdentity(n.cfg.DataDir, n.identity); err != nil {
 		n.log.Warn("could not save the lease's epoch", "err", err)
 	}
 }

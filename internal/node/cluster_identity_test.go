@@ -80,7 +80,7 @@ func TestEmptyVolumesAreRefused(t *testing.T) {
 				t.Errorf("%s: %v %v", file, st.Mode(), err)
 			}
 		}
-		own, err := readIdentity(dir)
+		own, err := readClusterIdentity(dir)
 		if err != nil || own.ID == "" || own.Epoch == 0 || own.Telling {
 			t.Fatalf("%+v %v", own, err)
 		}
@@ -96,7 +96,7 @@ func TestEmptyVolumesAreRefused(t *testing.T) {
 		if err := run(t, dir, nil); err != nil {
 			t.Fatal(err)
 		}
-		if now, err := readIdentity(dir); err != nil || now.ID != own.ID || now.Epoch <= own.Epoch {
+		if now, err := readClusterIdentity(dir); err != nil || now.ID != own.ID || now.Epoch <= own.Epoch {
 			t.Errorf("%+v %v, was %+v", now, err, own)
 		}
 	}
@@ -113,7 +113,7 @@ func TestTwoClustersOnOneStore(t *testing.T) {
 	if err := run(t, one, store(shared)); err != nil {
 		t.Fatal(err)
 	}
-	first, err := readIdentity(one)
+	first, err := readClusterIdentity(one)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -155,19 +155,19 @@ func TestOneOfSeveralBegins(t *testing.T) {
 			n := &Node{cfg: Config{DataDir: t.TempDir(), Roles: []string{RoleWorker}, StreamURL: "nats://elsewhere", StoreURL: "s3://elsewhere"}, bucket: b, records: records}
 			nodes = append(nodes, n)
 			all.Go(func() {
-				if err := n.joinIdentity(t.Context()); err != nil {
+				if err := n.resolveClusterIdentity(t.Context()); err != nil {
 					t.Error(err)
 				}
 			})
 		}
 		all.Wait()
-		of, err := storeIdentity(t.Context(), b)
+		of, err := clusterNameInStore(t.Context(), b)
 		if err != nil || of == "" {
 			t.Fatalf("the store is of %q, %v", of, err)
 		}
 		began := 0
 		for _, n := range nodes {
-			own, err := readIdentity(n.cfg.DataDir)
+			own, err := readClusterIdentity(n.cfg.DataDir)
 			if err != nil || own != (clusterIdentity{ID: of}) || n.identity != own {
 				t.Errorf("a node is of %+v and says %+v, the store of %s: %v", own, n.identity, of, err)
 			}
@@ -175,7 +175,7 @@ func TestOneOfSeveralBegins(t *testing.T) {
 				began++
 			}
 		}
-		if there, err := nodes[0].streamIdentity(t.Context()); err != nil || there != of || began != 1 {
+		if there, err := nodes[0].clusterNameInStream(t.Context()); err != nil || there != of || began != 1 {
 			t.Errorf("the stream is of %q, the store of %q; %d began: %v", there, of, began, err)
 		}
 		b.Close()
@@ -186,13 +186,13 @@ func TestOneOfSeveralBegins(t *testing.T) {
 // If a node is killed while it writes a new cluster's name, its next start finishes writing the name.
 func TestInterruptedName(t *testing.T) {
 	dir := t.TempDir()
-	if err := writeIdentity(dir, clusterIdentity{ID: "a", Telling: true}); err != nil {
+	if err := writeClusterIdentity(dir, clusterIdentity{ID: "a", Telling: true}); err != nil {
 		t.Fatal(err)
 	}
 	if err := run(t, dir, nil); err != nil {
 		t.Fatal(err)
 	}
-	if own, err := readIdentity(dir); err != nil || own.ID != "a" || own.Telling {
+	if own, err := readClusterIdentity(dir); err != nil || own.ID != "a" || own.Telling {
 		t.Errorf("%+v %v", own, err)
 	}
 }

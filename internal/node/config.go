@@ -38,11 +38,13 @@ const (
 	RoleStore = "store"
 )
 
-// AllRoles returns the default roles of a node.
-func AllRoles() []string { return []string{RoleStream, RoleTrainer, RolePS, RoleWorker, RoleServing} }
+// DefaultRoles returns the default roles of a node.
+func DefaultRoles() []string {
+	return []string{RoleStream, RoleTrainer, RolePS, RoleWorker, RoleServing}
+}
 
-// KnownRoles returns AllRoles plus the roles that must be requested explicitly.
-func KnownRoles() []string { return append(AllRoles(), RoleStore) }
+// KnownRoles returns DefaultRoles plus the roles that must be requested explicitly.
+func KnownRoles() []string { return append(DefaultRoles(), RoleStore) }
 
 // StoreElsewhere is the StoreURL for a node with role stream that leaves the object store to a node with role store.
 const StoreElsewhere = "-"
@@ -61,7 +63,7 @@ type Config struct {
 	// ID is the node's name. The default is the name stored in its data directory, or a new one.
 	ID      string
 	DataDir string   // data directory; created if missing, and used by only one process at a time
-	Roles   []string // roles to run; the default is AllRoles
+	Roles   []string // roles to run; the default is DefaultRoles
 	// Addresses to listen on, as "host:port". "" selects the default. "-" turns the listener off, which is possible for
 	// all but RPC.
 	GRPC, HTTP, RPC, Gossip, Stream string
@@ -116,7 +118,7 @@ type Config struct {
 	// Profiles are the numeric profiles that this node offers, fastest first. The default is all that it supports. A
 	// shorter list is useful for testing a cluster of mixed machines.
 	Profiles []string
-	// Protocols are the versions of the cluster protocol that this node supports. The default is DefaultProtocols. A
+	// Protocols are the versions of the cluster protocol that this node supports. The default is SupportedProtocolVersions. A
 	// narrower range is useful for testing a cluster of mixed versions.
 	Protocols tidemill.Protocols
 	Slots     int      // number of worker slots; the default is 1
@@ -175,7 +177,7 @@ func (c *Config) validate() error {
 		return tidemill.Invalid("a node without a data directory", "give --data-dir")
 	}
 	if len(c.Roles) == 0 {
-		c.Roles = AllRoles()
+		c.Roles = DefaultRoles()
 	}
 	for _, r := range c.Roles {
 		if !slices.Contains(KnownRoles(), r) {
@@ -202,14 +204,14 @@ func (c *Config) validate() error {
 		return tidemill.Invalid("%d replicas of the stream", "NATS supports 1 to 5; 3 survive the loss of a server", c.StreamReplicas)
 	}
 	if c.Lease != 0 {
-		if err := checkLease(c.Lease); err != nil {
+		if err := checkLeaseTTL(c.Lease); err != nil {
 			return err
 		}
 	}
 	if err := c.Security.Validate(); err != nil {
 		return err
 	}
-	if err := diskspace.CheckQuota(c.MaxDisk); err != nil {
+	if err := diskspace.CheckMinimumQuota(c.MaxDisk); err != nil {
 		return err
 	}
 	if c.Access != "" && c.OpenPredictions {
@@ -224,7 +226,7 @@ func (c *Config) validate() error {
 	if c.MaxConnectionAge < 0 {
 		return tidemill.Invalid("the maximum connection age is %v", "give a time such as 30m, or 0 for no limit", c.MaxConnectionAge)
 	}
-	if err := checkHosts(c.Hosts); err != nil {
+	if err := validateHostNames(c.Hosts); err != nil {
 		return err
 	}
 	if err := checkOrigins(c.Origins); err != nil {
@@ -234,12 +236,12 @@ func (c *Config) validate() error {
 		if c.hasRole(RoleWorker) {
 			c.Profiles = model.Profiles()
 		} else {
-			c.Profiles = model.EngineProfiles()
+			c.Profiles = model.CPUNumericProfiles()
 		}
 		c.Profiles = append(c.Profiles, tidemill.Holding)
 	}
 	if !c.Protocols.Known() {
-		c.Protocols = DefaultProtocols()
+		c.Protocols = SupportedProtocolVersions()
 	}
 	if err := c.Protocols.Validate(); err != nil {
 		return err
@@ -255,16 +257,16 @@ func (c *Config) validate() error {
 		if a == "-" {
 			continue
 		}
-		a = c.orDefault(a, DefaultRPC)
-		if err := c.Security.CheckListen(a); err != nil {
+		a = c.addressOrDefault(a, DefaultRPC)
+		if err := c.Security.CheckPlaintextListen(a); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// orDefault returns addr. If addr is "", it returns the default address def on the configured host.
-func (c *Config) orDefault(addr, def string) string {
+// addressOrDefault returns addr. If addr is "", it returns the default address def on the configured host.
+func (c *Config) addressOrDefault(addr, def string) string {
 	if addr != "" {
 		return addr
 	}
@@ -318,8 +320,8 @@ func writeInfo(dir string, i Info) error {
 	return os.Rename(tmp, filepath.Join(dir, infoName))
 }
 
-// advertised returns the address that other nodes dial to reach a listener.
-func (c *Config) advertised(lis net.Addr) string {
+// advertisedAddress returns the address that other nodes dial to reach a listener.
+func (c *Config) advertisedAddress(lis net.Addr) string {
 	host := c.Advertise
 	if h, _, err := net.SplitHostPort(host); err == nil {
 		host = h

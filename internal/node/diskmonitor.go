@@ -29,7 +29,7 @@ const (
 // diskMonitor keeps free space on the disk of a node's stream. It belongs to the goroutine of run.
 type diskMonitor struct {
 	n       *Node
-	reserve *diskspace.Reserve
+	reserve *diskspace.EmergencyReserve
 
 	logged      diskspace.Level               // fill level of the disk that was last logged
 	warned      [diskspace.Full + 1]time.Time // time at which each fill level was last logged
@@ -49,7 +49,7 @@ func (s *diskMonitor) run(ctx context.Context) error {
 		}
 		if time.Since(s.expired) > expireEvery && s.n.managesRetention() {
 			s.expired = time.Now()
-			s.logOnce(ctx, s.n.topics.Expire(ctx, time.Now()))
+			s.logErrorIfChanged(ctx, s.n.topics.Expire(ctx, time.Now()))
 		}
 		retry.Sleep(ctx, wait)
 	}
@@ -63,8 +63,8 @@ func (n *Node) managesRetention() bool {
 	return n.broker != nil || t != nil && t.Leads()
 }
 
-// logOnce logs an error unless it repeats the previous one.
-func (s *diskMonitor) logOnce(ctx context.Context, err error) {
+// logErrorIfChanged logs an error unless it repeats the previous one.
+func (s *diskMonitor) logErrorIfChanged(ctx context.Context, err error) {
 	switch {
 	case err == nil:
 		s.lastError = ""
@@ -74,24 +74,24 @@ func (s *diskMonitor) logOnce(ctx context.Context, err error) {
 	}
 }
 
-// diskState measures the disk usage of the embedded stream and the free space on its disk.
-func (n *Node) diskState() (diskspace.State, error) {
+// measureStreamDisk measures the disk usage of the embedded stream and the free space on its disk.
+func (n *Node) measureStreamDisk() (diskspace.DiskMeasurement, error) {
 	use, err := n.broker.Use()
 	free, total, _ := n.disk.Disk(use.Stored)
-	return diskspace.State{Limit: n.broker.MaxStore(), Stored: use.Stored, Reserved: use.Reserved, Free: free, Total: total}, err
+	return diskspace.DiskMeasurement{Limit: n.broker.StorageLimit(), Stored: use.Stored, Reserved: use.Reserved, Free: free, Total: total}, err
 }
 
 // isStoreNearlyFull reports whether the disk of this node's store is so full that old versions should be deleted.
 func (n *Node) isStoreNearlyFull() bool {
 	if n.broker == nil {
 		free, total, _ := n.disk.Disk(0)
-		return diskspace.State{Free: free, Total: total}.MustDeleteVersions(diskspace.Roomy)
+		return diskspace.DiskMeasurement{Free: free, Total: total}.MustDeleteVersions(diskspace.Roomy)
 	}
 	level := diskspace.Level(n.level.Load())
 	if level == diskspace.Roomy {
 		return false // skip the measurement: it takes time for each topic, and every store listing calls this
 	}
-	st, err := n.diskState()
+	st, err := n.measureStreamDisk()
 	return err == nil && st.MustDeleteVersions(level)
 }
 
@@ -100,33 +100,33 @@ func (s *diskMonitor) check(ctx context.Context) time.Duration {
 	if s.reserve.ReleaseIfNearlyFull() {
 		s.n.log.Warn("the disk is nearly full; the space reserved for clean-up is now in use")
 	}
-	st, err := s.n.diskState()
+	st, err := s.n.measureStreamDisk()
 	if err != nil {
-		s.logOnce(ctx, err)
+		s.logErrorIfChanged(ctx, err)
 		return slowCheckEvery
 	}
 	plan := diskspace.PlanRetention(st)
 	if err := s.n.broker.SetStorageLimit(plan.Bound); err != nil {
-		s.logOnce(ctx, err)
+		s.logErrorIfChanged(ctx, err)
 	}
 	freed := int64(0)
 	if plan.Drop > 0 {
 		freed, err = s.n.topics.FreeSpace(ctx, plan.Drop, false)
-		s.logOnce(ctx, err)
+		s.logErrorIfChanged(ctx, err)
 	}
 	if plan.Settle > 0 && time.Since(s.settled) > expireEvery {
 		more, err := s.n.topics.ReleaseReservedBytes(ctx, plan.Settle)
-		s.logOnce(ctx, err)
+		s.logErrorIfChanged(ctx, err)
 		if !more {
 			s.settled = time.Now()
 		} else if err := s.n.broker.SetStorageLimit(plan.Bound); err != nil { // Apply the stream's size limit now. Otherwise the released space would be reserved again before the next check.
-			s.logOnce(ctx, err)
+			s.logErrorIfChanged(ctx, err)
 		}
 	}
-	s.warn(ctx, st, plan, freed)
+	s.logFullStreamChange(ctx, st, plan, freed)
 	if plan.Level == diskspace.Roomy {
 		if err := s.reserve.Take(); err != nil {
-			s.logOnce(ctx, err)
+			s.logErrorIfChanged(ctx, err)
 		}
 		if st.Stored < plan.Bound/2 {
 			return slowCheckEvery
@@ -138,8 +138,8 @@ func (s *diskMonitor) check(ctx context.Context) time.Duration {
 	return fastCheckEvery
 }
 
-// warn logs when the stream fills up and no rows can be dropped, and again when space is available.
-func (s *diskMonitor) warn(ctx context.Context, st diskspace.State, plan diskspace.Plan, freed int64) {
+// logFullStreamChange logs when the stream fills up and no rows can be dropped, and again when space is available.
+func (s *diskMonitor) logFullStreamChange(ctx context.Context, st diskspace.DiskMeasurement, plan diskspace.Plan, freed int64) {
 	level := plan.Level
 	if freed > 0 && level == diskspace.Tight {
 		level = diskspace.Roomy // dropping old rows to make space is normal operation
@@ -147,7 +147,7 @@ func (s *diskMonitor) warn(ctx context.Context, st diskspace.State, plan diskspa
 	s.n.level.Store(int32(level))
 	now := time.Now()
 	due := s.isLogDue(level, now)
-	args := []any{"stored", mib(st.Stored), "most", mib(plan.Bound), "disk_free", mib(st.Free)}
+	args := []any{"stored", formatMiB(st.Stored), "most", formatMiB(plan.Bound), "disk_free", formatMiB(st.Free)}
 	if level > diskspace.Roomy && (due || now.Sub(s.searchedAt) >= findLargestEvery) {
 		s.searchedAt = now
 		t := s.largestUndroppableTopic(ctx)
@@ -155,7 +155,7 @@ func (s *diskMonitor) warn(ctx context.Context, st diskspace.State, plan diskspa
 		if due = due || t.Job != "" && t.Job != s.reportedJob; due {
 			s.reportedJob = t.Job
 			s.addJobEvent(ctx, &t)
-			args = append(args, fullStreamAttrs(&t)...)
+			args = append(args, fullStreamLogAttrs(&t)...)
 		}
 	}
 	if !due {
@@ -202,21 +202,21 @@ func (s *diskMonitor) addJobEvent(ctx context.Context, t *diskspace.TopicUsage) 
 	if t.Job == "" {
 		return
 	}
-	what := fmt.Sprintf("its rows fill the stream: %s of topic %s are retained until the job has used them for training and evaluation", mib(t.Stay), t.Topic)
+	what := fmt.Sprintf("its rows fill the stream: %s of topic %s are retained until the job has used them for training and evaluation", formatMiB(t.Stay), t.Topic)
 	if err := jobrecord.AppendEvent(ctx, s.n.bucket, t.Job, "room", what); err != nil && ctx.Err() == nil {
 		s.n.log.Debug("could not store a job's event", "job", t.Job, "err", err)
 	}
 }
 
-// fullStreamAttrs returns log attributes that name the topic which fills the stream, and the remedy.
-func fullStreamAttrs(t *diskspace.TopicUsage) []any {
+// fullStreamLogAttrs returns log attributes that name the topic which fills the stream, and the remedy.
+func fullStreamLogAttrs(t *diskspace.TopicUsage) []any {
 	if t.Topic == "" {
 		return []any{"remedy", "give the stream more room (--max-store, --max-disk, a larger disk)"}
 	}
-	return []any{"topic", t.Topic, "takes", mib(t.Bytes), "stay", mib(t.Stay), "since", t.Why(), "remedy", t.Remedy() + ", or give the stream more room (--max-store, --max-disk, a larger disk)"}
+	return []any{"topic", t.Topic, "takes", formatMiB(t.Bytes), "stay", formatMiB(t.Stay), "since", t.Why(), "remedy", t.AdviceToFreeSpace() + ", or give the stream more room (--max-store, --max-disk, a larger disk)"}
 }
 
-func mib(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20)) }
+func formatMiB(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20)) }
 
 // errStillOpen means that a broker could not be closed, so that no other can start in this process.
 var errStillOpen = errors.New("the stream could not be closed")
@@ -252,7 +252,7 @@ func (n *Node) freeSpaceAtStart(ctx context.Context, cfg broker.Config) (err err
 	defer s.Close()
 	free, total, _ := diskspace.NewQuota(n.cfg.DataDir, n.cfg.MaxDisk).Disk(0)
 	freed, err := s.FreeSpace(ctx, 2*diskspace.HeadroomBytes(total, free)-free, true)
-	n.log.Warn("the disk was nearly full; rows that no job needs were dropped", "dropped", mib(freed), "disk_free", mib(free))
+	n.log.Warn("the disk was nearly full; rows that no job needs were dropped", "dropped", formatMiB(freed), "disk_free", formatMiB(free))
 	return err
 }
 
@@ -296,7 +296,7 @@ func (r diskCollector) Collect(c chan<- prometheus.Metric) {
 	defer cancel()
 	var stored, bound int64
 	if r.n.broker != nil {
-		st, err := r.n.diskState()
+		st, err := r.n.measureStreamDisk()
 		if err != nil {
 			return
 		}

@@ -28,16 +28,16 @@ func (n *Node) drain(ctx context.Context, s *lease.Session, m tidemill.Member) {
 	if t := n.local.trainer.Load(); t != nil && t.Leads() {
 		limit -= limit / restShare
 	}
-	n.handOver(ctx, s, m, limit)
+	n.leaveAndAwaitHandover(ctx, s, m, limit)
 	if t := n.local.trainer.Load(); t != nil && t.Leads() {
 		t.Rest(ctx)
 	}
 }
 
-// handOver marks member m as leaving, and waits until it owns no shards or partitions. The leading trainer moves them
-// to other nodes while training continues. handOver gives up after limit, when ctx ends, or if no other node can take
+// leaveAndAwaitHandover marks member m as leaving, and waits until it owns no shards or partitions. The leading trainer moves them
+// to other nodes while training continues. leaveAndAwaitHandover gives up after limit, when ctx ends, or if no other node can take
 // over. The rest is then recovered as if the process had died.
-func (n *Node) handOver(ctx context.Context, s *lease.Session, m tidemill.Member, limit time.Duration) {
+func (n *Node) leaveAndAwaitHandover(ctx context.Context, s *lease.Session, m tidemill.Member, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	began, announced := time.Now(), false
@@ -54,7 +54,7 @@ func (n *Node) handOver(ctx context.Context, s *lease.Session, m tidemill.Member
 			return
 		}
 		if !announced {
-			if err := n.renewLease(s, m, true); err != nil {
+			if err := n.updateSessionLease(s, m, true); err != nil {
 				n.log.Warn("cannot announce that this node is leaving", "err", err)
 				return
 			}

@@ -20,7 +20,7 @@ func (n *Node) joinCluster(ctx context.Context, down *closers) error {
 		self.NoStore = !n.cfg.hostsStore()
 	}
 	cfg := cluster.Config{
-		ID: n.cfg.ID + "-" + nonce(3), Bind: n.cfg.orDefault(n.cfg.Gossip, DefaultGossip), BindDefault: n.cfg.Gossip == "",
+		ID: n.cfg.ID + "-" + nonce(3), Bind: n.cfg.addressOrDefault(n.cfg.Gossip, DefaultGossip), BindDefault: n.cfg.Gossip == "",
 		Join: n.cfg.Join, Key: n.cfg.GossipKey, Member: self, Logger: n.log,
 	}
 	if n.cfg.Advertise != "" {

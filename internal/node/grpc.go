@@ -28,24 +28,24 @@ func callEntryFor(method string, request any) callEntry {
 
 // Interfaces of request messages that have a given field.
 type (
-	hasModelName interface{ GetModelName() string }
-	hasName      interface{ GetName() string }
-	hasLabel     interface{ GetLabel() string }
-	hasFile      interface{ GetFile() string }
-	hasBy        interface{ GetBy() string }
-	hasWhy       interface{ GetWhy() string }
-	hasReason    interface{ GetReason() string }
+	hasModelName    interface{ GetModelName() string }
+	hasName         interface{ GetName() string }
+	hasVersionLabel interface{ GetLabel() string }
+	hasFile         interface{ GetFile() string }
+	hasByField      interface{ GetBy() string }
+	hasWhyField     interface{ GetWhy() string }
+	hasReason       interface{ GetReason() string }
 )
 
-// readFields fills the audit record from the request's common fields, such as the job, model, topic and version.
-func (r *auditRecord) readFields(request any) {
-	r.job = requestField(request, namesJob.GetJob)
-	r.model = cmp.Or(requestField(request, namesModel.GetModel), requestField(request, hasModelName.GetModelName))
-	r.topic = requestField(request, namesTopic.GetTopic)
-	r.name = cmp.Or(requestField(request, hasName.GetName), requestField(request, hasLabel.GetLabel))
+// fillFromCommonFields fills the audit record from the request's common fields, such as the job, model, topic and version.
+func (r *auditRecord) fillFromCommonFields(request any) {
+	r.job = requestField(request, jobRequest.GetJob)
+	r.model = cmp.Or(requestField(request, modelRequest.GetModel), requestField(request, hasModelName.GetModelName))
+	r.topic = requestField(request, topicRequest.GetTopic)
+	r.name = cmp.Or(requestField(request, hasName.GetName), requestField(request, hasVersionLabel.GetLabel))
 	r.name = cmp.Or(requestField(request, hasFile.GetFile), r.name)
-	r.by = requestField(request, hasBy.GetBy)
-	r.why = cmp.Or(requestField(request, hasWhy.GetWhy), requestField(request, hasReason.GetReason))
+	r.by = requestField(request, hasByField.GetBy)
+	r.why = cmp.Or(requestField(request, hasWhyField.GetWhy), requestField(request, hasReason.GetReason))
 	if m, ok := request.(interface{ GetVersion() int64 }); ok {
 		r.version = strconv.FormatInt(m.GetVersion(), 10)
 	}
@@ -59,15 +59,15 @@ func requestField[M any](m any, get func(M) string) string {
 	return ""
 }
 
-// readSubject completes the audit record for requests whose action, job or model is not in one of the common fields.
+// fillFromSpecialRequests completes the audit record for requests whose action, job or model is not in one of the common fields.
 // reply is nil if the call failed.
-func (r *auditRecord) readSubject(request, reply any) {
+func (r *auditRecord) fillFromSpecialRequests(request, reply any) {
 	switch m := request.(type) {
 	case *trainerpb.SubmitRequest:
 		if s, ok := reply.(*trainerpb.Submitted); ok {
 			r.job, r.model = s.GetJob().GetJob(), s.GetJob().GetModel()
 		} else {
-			r.job = submittedJob(m.GetYaml(), m.GetFile())
+			r.job = submittedJobName(m.GetYaml(), m.GetFile())
 		}
 	case *trainerpb.StopOrder:
 		if m.GetCancel() {
@@ -97,7 +97,7 @@ func (r *auditRecord) readSubject(request, reply any) {
 		r.name, r.why = cmp.Or(args["name"], args["label"], args["file"]), cmp.Or(args["why"], args["reason"])
 		switch r.verb {
 		case jobs.VerbSubmit:
-			r.job = submittedJob([]byte(args["yaml"]), args["file"])
+			r.job = submittedJobName([]byte(args["yaml"]), args["file"])
 		case jobs.VerbDelete:
 			r.noteDeleteTarget(args["kind"], m.GetJob(), args["dry"] == "true")
 		}
@@ -112,8 +112,8 @@ func (r *auditRecord) noteDeleteTarget(kind, name string, dry bool) {
 	}
 }
 
-// submittedJob returns the name that a job file or SQL statement gives its job, or "" if it cannot be parsed.
-func submittedJob(text []byte, file string) string {
+// submittedJobName returns the name that a job file or SQL statement gives its job, or "" if it cannot be parsed.
+func submittedJobName(text []byte, file string) string {
 	if len(text) > maxAuditParse {
 		return ""
 	}

@@ -26,9 +26,9 @@ const roleAdmin = "the role " + rpc.RoleAdmin
 // removes the entries that the caller may not see.
 func allowEveryCall(rights.Set, any) error { return nil }
 
-func managesAnyJob(s rights.Set, _ any) error { return s.CheckAny(rights.Manage) }
+func requireAnyManageRight(s rights.Set, _ any) error { return s.CheckVerbOnAnyName(rights.Manage) }
 
-func adminOnly(s rights.Set, _ any) error { return s.DeniedError(roleAdmin) }
+func requireAdmin(s rights.Set, _ any) error { return s.DeniedError(roleAdmin) }
 
 // typedRightsCheck converts f into a rights check that refuses messages of any type other than M.
 func typedRightsCheck[M any](f func(rights.Set, M) error) rightsCheck {
@@ -47,17 +47,17 @@ func requireRight[M any](verb string, name func(M) string) rightsCheck {
 
 // Interfaces of request messages that name a job, a model or a topic.
 type (
-	namesJob   interface{ GetJob() string }
-	namesModel interface{ GetModel() string }
-	namesTopic interface{ GetTopic() string }
+	jobRequest   interface{ GetJob() string }
+	modelRequest interface{ GetModel() string }
+	topicRequest interface{ GetTopic() string }
 )
 
-func onJob(verb string) rightsCheck   { return requireRight(verb, namesJob.GetJob) }
-func onModel(verb string) rightsCheck { return requireRight(verb, namesModel.GetModel) }
-func onTopic(verb string) rightsCheck { return requireRight(verb, namesTopic.GetTopic) }
+func requireJobRight(verb string) rightsCheck   { return requireRight(verb, jobRequest.GetJob) }
+func requireModelRight(verb string) rightsCheck { return requireRight(verb, modelRequest.GetModel) }
+func requireTopicRight(verb string) rightsCheck { return requireRight(verb, topicRequest.GetTopic) }
 
-// onModelArg returns a rights check that requires the given verb for the model in a command's "model" argument.
-func onModelArg(verb string) rightsCheck {
+// requireModelArgRight returns a rights check that requires the given verb for the model in a command's "model" argument.
+func requireModelArgRight(verb string) rightsCheck {
 	return requireRight(verb, func(m *trainerpb.CommandRequest) string { return m.GetArgs()["model"] })
 }
 
@@ -68,8 +68,8 @@ func mayProduce(s rights.Set, m *topicspb.Rows) error {
 	return s.Check(rights.Produce, m.GetInput().GetTopic())
 }
 
-// mayDescribe allows reading a topic's columns and offsets to a caller with any right to that topic.
-func mayDescribe(s rights.Set, topic string) error {
+// mayDescribeTopic allows reading a topic's columns and offsets to a caller with any right to that topic.
+func mayDescribeTopic(s rights.Set, topic string) error {
 	if s.Allows(rights.Train, topic) || s.Allows(rights.Delete, topic) {
 		return nil
 	}
@@ -78,7 +78,7 @@ func mayDescribe(s rights.Set, topic string) error {
 
 func maySubmit(s rights.Set, m any) error {
 	return typedRightsCheck(func(s rights.Set, m *trainerpb.SubmitRequest) error {
-		if err := s.CheckAny(rights.Manage); err != nil { // reject callers without any manage right before parsing the file
+		if err := s.CheckVerbOnAnyName(rights.Manage); err != nil { // reject callers without any manage right before parsing the file
 			return err
 		}
 		u, err := jobs.UsesOf(&jobs.Submission{YAML: m.GetYaml(), File: m.GetFile(), From: jobs.From{Name: m.GetFrom()}, RivalOf: m.GetRivalOf()})
@@ -102,13 +102,13 @@ func requireRightOnAll(s rights.Set, verb string, names []string) error {
 }
 
 func mayImport(s rights.Set, m any) error {
-	if err := onModel(rights.Manage)(s, m); err != nil {
+	if err := requireModelRight(rights.Manage)(s, m); err != nil {
 		return err
 	}
 	if m, ok := m.(*trainerpb.ImportRequest); ok && m.GetTopic() == "" { // without a topic, the import uses the model's own topic
 		return nil
 	}
-	return onTopic(rights.Train)(s, m)
+	return requireTopicRight(rights.Train)(s, m)
 }
 
 func mayPreviewImport(s rights.Set, m any) error {
@@ -122,7 +122,7 @@ func mayPreviewImport(s rights.Set, m any) error {
 // not allow. A caller without rights gets the original refusal.
 func rightsLimiter() func(ctx context.Context, method string, refusal error) (rpc.Limit, error) {
 	return func(ctx context.Context, method string, refusal error) (rpc.Limit, error) {
-		s := rpc.StateRights(rpc.PeerTLS(ctx))
+		s := rpc.RightsFromTLSState(rpc.PeerTLS(ctx))
 		if len(s) == 0 || callTable[method].need == nil {
 			return nil, refusal
 		}
@@ -145,7 +145,7 @@ func (l *callRightsChecker) Request(m any) error {
 	if need := callEntryFor(l.method, m).need; need != nil {
 		return need(l.rights, m)
 	}
-	return adminOnly(l.rights, m)
+	return requireAdmin(l.rights, m)
 }
 
 // Reply implements rpc.Limit. It removes the list entries that the caller has no right to see.
@@ -154,7 +154,7 @@ func (l *callRightsChecker) Reply(m any) (err error) {
 	case *trainerpb.JobList:
 		m.Jobs = slices.DeleteFunc(m.Jobs, func(j *trainerpb.Job) bool { return !l.rights.Allows(rights.View, j.GetJob()) })
 	case *topicspb.TopicList:
-		m.Topics = slices.DeleteFunc(m.Topics, func(name string) bool { return mayDescribe(l.rights, name) != nil })
+		m.Topics = slices.DeleteFunc(m.Topics, func(name string) bool { return mayDescribeTopic(l.rights, name) != nil })
 	case *trainerpb.CommandReply:
 		if l.listsJobs {
 			m.Json, err = l.filterVisibleJobs(m.GetJson())
@@ -179,8 +179,8 @@ func (l *callRightsChecker) filterVisibleJobs(list []byte) ([]byte, error) {
 // predictionRights returns the rights that limit which models a client may use. It returns nil if the client's roles or
 // the node's settings alone decide.
 func (n *Node) predictionRights(state *tls.ConnectionState, v serving.Verb) rights.Set {
-	s := rpc.StateRights(state)
-	if len(s) == 0 || (rpc.Policy{}).CheckTLS(state, "", n.rolesForModelAction(v)) == nil {
+	s := rpc.RightsFromTLSState(state)
+	if len(s) == 0 || (rpc.RolePolicy{}).CheckTLS(state, "", n.rolesForModelAction(v)) == nil {
 		return nil
 	}
 	return s
@@ -193,17 +193,17 @@ func (n *Node) mayPredict(ctx context.Context, v serving.Verb, model string) err
 	case s == nil:
 		return nil
 	case model == "":
-		return s.CheckAny(rights.Predict)
+		return s.CheckVerbOnAnyName(rights.Predict)
 	}
 	return s.Check(rights.Predict, model)
 }
 
-// overTLS is the context key for an HTTP request's TLS state.
-type overTLS struct{}
+// tlsStateKey is the context key for an HTTP request's TLS state.
+type tlsStateKey struct{}
 
 // requestTLSState returns the TLS state of a request over HTTP or gRPC.
 func requestTLSState(ctx context.Context) *tls.ConnectionState {
-	if state, ok := ctx.Value(overTLS{}).(*tls.ConnectionState); ok {
+	if state, ok := ctx.Value(tlsStateKey{}).(*tls.ConnectionState); ok {
 		return state
 	}
 	return rpc.PeerTLS(ctx)

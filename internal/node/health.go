@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// health answers probes on a node without role serving, at the same paths that serving uses. The node is
+// serveHealthProbe answers probes on a node without role serving, at the same paths that serving uses. The node is
 // ready once its roles have started. Probes have no certificates, so the route is public.
-func (n *Node) health(w http.ResponseWriter, r *http.Request) {
+func (n *Node) serveHealthProbe(w http.ResponseWriter, r *http.Request) {
 	switch r.PathValue("which") {
 	case "live":
 		if err := n.checkLiveness(); err != nil {

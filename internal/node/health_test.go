@@ -10,7 +10,7 @@ import (
 func TestHealth(t *testing.T) {
 	n := &Node{ready: make(chan struct{})}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /v2/health/{which}", n.health)
+	mux.HandleFunc("GET /v2/health/{which}", n.serveHealthProbe)
 	expectStatus := func(path string, want int) {
 		t.Helper()
 		w := httptest.NewRecorder()

@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// checkHosts rejects names that cannot appear in a Host header.
-func checkHosts(hosts []string) error {
+// validateHostNames rejects names that cannot appear in a Host header.
+func validateHostNames(hosts []string) error {
 	for _, h := range hosts {
 		if h == "" || strings.ContainsAny(h, "/ ,") {
 			return tidemill.Invalid("%.80q is not a host name", "write a name or address as in the browser's address bar, without http:// and without a path", h)
@@ -30,7 +30,7 @@ func (n *Node) checkHostHeader(h http.Handler, lis net.Addr) http.Handler {
 		return h
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if page := r.URL.Path == "/" || strings.HasPrefix(r.URL.Path, "/page/"); (page || fromBrowser(r)) && !n.allowedHost(r.Host) {
+		if page := r.URL.Path == "/" || strings.HasPrefix(r.URL.Path, "/page/"); (page || isBrowserRequest(r)) && !n.isAllowedHost(r.Host) {
 			w.Header().Set("Content-Type", "application/json")
 			w.WriteHeader(http.StatusMisdirectedRequest)
 			_, _ = w.Write([]byte(`{"error":"this node answers browsers under loopback names alone (start it with --host NAME to add one)"}` + "\n"))
@@ -60,15 +60,15 @@ func isLoopbackName(host string) bool {
 	return net.ParseIP(name).IsLoopback() || name == "localhost" || strings.HasSuffix(name, ".localhost")
 }
 
-// allowedHost reports whether a Host header is a loopback name or one of Config.Hosts.
-func (n *Node) allowedHost(host string) bool {
+// isAllowedHost reports whether a Host header is a loopback name or one of Config.Hosts.
+func (n *Node) isAllowedHost(host string) bool {
 	return isLoopbackName(host) || slices.ContainsFunc(n.cfg.Hosts, func(h string) bool {
 		return strings.EqualFold(h, hostName(host)) || strings.EqualFold(h, host)
 	})
 }
 
-// fromBrowser reports whether a request has a header that browsers always send and that a web page cannot remove.
-func fromBrowser(r *http.Request) bool {
+// isBrowserRequest reports whether a request has a header that browsers always send and that a web page cannot remove.
+func isBrowserRequest(r *http.Request) bool {
 	for _, name := range []string{"Origin", "Referer", "Accept-Language", "Sec-Fetch-Site"} {
 		if _, ok := r.Header[name]; ok {
 			return true

@@ -52,7 +52,7 @@ func TestHosts(t *testing.T) {
 			t.Errorf("%s of %q on %s, %v: %d", c.path, c.host, c.lis, c.header, w.Code)
 		}
 	}
-	if checkHosts([]string{"ml.example", "10.0.0.1:80"}) != nil || checkHosts([]string{"http://ml.example"}) == nil || checkHosts([]string{""}) == nil {
+	if validateHostNames([]string{"ml.example", "10.0.0.1:80"}) != nil || validateHostNames([]string{"http://ml.example"}) == nil || validateHostNames([]string{""}) == nil {
 		t.Error("names of hosts are not checked")
 	}
 }

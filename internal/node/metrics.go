@@ -73,12 +73,12 @@ func newMetrics(reg prometheus.Registerer, n *Node) *metrics {
 	m.championAt = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_judge_champion_timestamp_seconds", Help: "When the version that serves was published."}, []string{"model"})
 	m.switches = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_judge_switches_total", Help: "Changes by the gate between the newest versions, the anchor, a challenger and the constant baseline."}, []string{"model"})
 	m.gaps = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_judge_gaps_total", Help: "Times that live updates did not reach back to the serving version."}, []string{"model"})
-	reg.MustRegister(m.gaps, m.switches, m.unreached, m.lagRows, m.lagSeconds, m.snapshotAt, m.championAt, m.rows, m.batches, m.badRows, m.keptRows, m.batchSeconds, m.leaseLosses, m.leads, m.rewinds, m.snapshots, m.snapshotSeconds, m.stallSeconds, m.decisions, m.letters, m.replayed, m.notices, m.scorerRestarts, m.deviceFailures, m.pipeRead, m.pipeWritten, psCollector{n}, clusterCollector{n}, diskCollector{n}, alertCollector{n})
+	reg.MustRegister(m.gaps, m.switches, m.unreached, m.lagRows, m.lagSeconds, m.snapshotAt, m.championAt, m.rows, m.batches, m.badRows, m.keptRows, m.batchSeconds, m.leaseLosses, m.leads, m.rewinds, m.snapshots, m.snapshotSeconds, m.stallSeconds, m.decisions, m.letters, m.replayed, m.notices, m.scorerRestarts, m.deviceFailures, m.pipeRead, m.pipeWritten, psCollector{n}, membershipCollector{n}, diskCollector{n}, alertingMetricsCollector{n})
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
 
-func (m *metrics) workerEvents(e worker.Events) worker.Events {
+func (m *metrics) instrumentWorkerEvents(e worker.Events) worker.Events {
 	batch, bad, kept, device := e.Batch, e.Bad, e.Kept, e.Device
 	e.Device = func(job string, err error) {
 		m.deviceFailures.WithLabelValues(job).Inc()
@@ -109,8 +109,8 @@ func (m *metrics) workerEvents(e worker.Events) worker.Events {
 	return e
 }
 
-// lag sets the lag metrics of a job's partitions. If all is nil, the job now runs elsewhere and its series are removed.
-func (m *metrics) lag(job string, all []wire.Lag) {
+// setPartitionLag sets the lag metrics of a job's partitions. If all is nil, the job now runs elsewhere and its series are removed.
+func (m *metrics) setPartitionLag(job string, all []wire.Lag) {
 	if all == nil {
 		m.lagRows.DeletePartialMatch(prometheus.Labels{"job": job})
 		m.lagSeconds.DeletePartialMatch(prometheus.Labels{"job": job})
@@ -121,20 +121,20 @@ func (m *metrics) lag(job string, all []wire.Lag) {
 	}
 }
 
-func (m *metrics) pipeEvents() pipe.Events {
+func (m *metrics) instrumentPipeEvents() pipe.Events {
 	return pipe.Events{
 		Moved: func(name string, read, written int64) {
 			m.pipeRead.WithLabelValues(name).Add(float64(read))
 			m.pipeWritten.WithLabelValues(name).Add(float64(written))
 		},
-		Behind: m.lag,
+		Behind: m.setPartitionLag,
 	}
 }
 
-func (m *metrics) trainerEvents(e trainer.Events) trainer.Events {
+func (m *metrics) instrumentTrainerEvents(e trainer.Events) trainer.Events {
 	behind := e.Behind
 	e.Behind = func(job string, all []wire.Lag) {
-		m.lag(job, all)
+		m.setPartitionLag(job, all)
 		if behind != nil {
 			behind(job, all)
 		}
@@ -176,7 +176,7 @@ func (m *metrics) trainerEvents(e trainer.Events) trainer.Events {
 	return e
 }
 
-func (m *metrics) judgeEvents(e judge.Events, hint func(tidemill.Champion)) judge.Events {
+func (m *metrics) instrumentJudgeEvents(e judge.Events, hint func(tidemill.Champion)) judge.Events {
 	decided, champion := e.Decided, e.Champion
 	e.Decided = func(d tidemill.Decision) {
 		m.decisions.WithLabelValues(d.Model, d.Decision).Inc()
@@ -246,8 +246,8 @@ func (p psCollector) Collect(c chan<- prometheus.Metric) {
 	}
 }
 
-// clusterCollector reads the gossip membership on each scrape.
-type clusterCollector struct{ n *Node }
+// membershipCollector reads the gossip membership on each scrape.
+type membershipCollector struct{ n *Node }
 
 var (
 	clusterMembers = prometheus.NewDesc("tidemill_cluster_members", "Members of the cluster that this node sees, itself among them, by role.", []string{"role"}, nil)
@@ -255,13 +255,13 @@ var (
 )
 
 // Describe implements prometheus.Collector.
-func (clusterCollector) Describe(c chan<- *prometheus.Desc) {
+func (membershipCollector) Describe(c chan<- *prometheus.Desc) {
 	c <- clusterMembers
 	c <- clusterView
 }
 
 // Collect implements prometheus.Collector.
-func (k clusterCollector) Collect(c chan<- prometheus.Metric) {
+func (k membershipCollector) Collect(c chan<- prometheus.Metric) {
 	if k.n.cluster == nil {
 		return
 	}
@@ -273,7 +273,7 @@ func (k clusterCollector) Collect(c chan<- prometheus.Metric) {
 			roles[r]++
 		}
 	}
-	for _, r := range append(AllRoles(), RoleStore) {
+	for _, r := range append(DefaultRoles(), RoleStore) {
 		c <- prometheus.MustNewConstMetric(clusterMembers, prometheus.GaugeValue, roles[r], r)
 	}
 	c <- prometheus.MustNewConstMetric(clusterView, prometheus.GaugeValue, float64(view.Sum32()))

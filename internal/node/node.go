@@ -79,34 +79,34 @@ type Node struct {
 	fresh         bool                                          // whether this process created the cluster
 	records       lease.Store
 	sessions      lease.Store
-	leaseTime     leaseTime
+	leaseTime     leaseTTLPolicy
 	cluster       *cluster.Cluster
 	metrics       *metrics
 	registry      *prometheus.Registry
 	serving       *serving.Server
-	access        *access.File     // access rules; nil if only certificates decide
-	appender      *topics.Appender // accepts rows over HTTP
-	loopback      bool             // whether the HTTP port listens on a loopback address
-	local         localRoles       // roles of the current session
+	access        *access.File         // access rules; nil if only certificates decide
+	appender      *topics.HTTPAppender // accepts rows over HTTP
+	loopback      bool                 // whether the HTTP port listens on a loopback address
+	local         localRoles           // roles of the current session
 	disk          *diskspace.Quota
 	storeConn     *storeConn   // connection to the store if another node hosts it; otherwise nil
 	level         atomic.Int32 // the diskspace.Level that the diskMonitor measured last
 	devices       gpuAvailability
 	reach         reachabilityTracker
-	isolators     isolators
-	statuses      statusCache
-	tables        snapshot.Cache                    // cache of large parameter tables, shared by this node's roles
+	isolators     engineIsolators
+	statuses      jobStatusCache
+	tables        snapshot.TableCache               // cache of large parameter tables, shared by this node's roles
 	psMemory      atomic.Pointer[wire.ServerMemory] // the parameter server's memory, as reported in the session lease
 	renewing      sync.Mutex                        // held while the session lease gets a new value; guards leaver
 	leaver        string                            // member id under which this process has announced that it is leaving
 	gossipMu      sync.Mutex                        // held while this node's gossip metadata is updated
 
 	mu    sync.Mutex
-	conns map[peerKey]*grpc.ClientConn // shared connections to other nodes; nil after closeConns
+	conns map[peerConnKey]*grpc.ClientConn // shared connections to other nodes; nil after closeConns
 }
 
-// peerKey identifies a connection by the peer's address and the role that its certificate must have.
-type peerKey struct{ addr, role string }
+// peerConnKey identifies a connection by the peer's address and the role that its certificate must have.
+type peerConnKey struct{ addr, role string }
 
 // localRoles holds the roles that this process runs in its current session.
 type localRoles struct {
@@ -122,7 +122,7 @@ func New(cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, ready: make(chan struct{}), conns: map[peerKey]*grpc.ClientConn{}, registry: prometheus.NewRegistry(), disk: diskspace.NewQuota(cfg.DataDir, cfg.MaxDisk), devices: gpuAvailability{failed: make(chan struct{}, 1)}}
+	n := &Node{cfg: cfg, ready: make(chan struct{}), conns: map[peerConnKey]*grpc.ClientConn{}, registry: prometheus.NewRegistry(), disk: diskspace.NewQuota(cfg.DataDir, cfg.MaxDisk), devices: gpuAvailability{failed: make(chan struct{}, 1)}}
 	n.leaseTime.embedded = cfg.hostsEmbeddedStream()
 	n.metrics = newMetrics(n.registry, n)
 	return n, nil
@@ -168,7 +168,7 @@ func (c closers) run() {
 // request is in progress, every pushed batch is either in a committed snapshot or will be trained again, and the data
 // directory is unlocked. If the shutdown hangs, Run returns an error after a deadline, and the process must exit.
 func (n *Node) Run(ctx context.Context) error {
-	return n.withDeadline(ctx, func(stopping func(error)) error { return n.run(ctx, stopping) })
+	return n.runWithShutdownDeadline(ctx, func(stopping func(error)) error { return n.run(ctx, stopping) })
 }
 
 // run does the work of Run. It calls stopping when it begins to shut down.
@@ -179,14 +179,14 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 		down.run()
 	}()
 	if err := os.MkdirAll(n.cfg.DataDir, 0o755); err != nil {
-		return dirError(err)
+		return dataDirWriteError(err)
 	}
 	unlock, err := fileblob.LockDir(n.cfg.DataDir)
 	if err != nil {
 		return err
 	}
 	down.add(func() { _ = unlock() })
-	if err := CheckRestore(n.cfg.DataDir); err != nil {
+	if err := CheckNoIncompleteRestore(n.cfg.DataDir); err != nil {
 		return err
 	}
 	if err := n.loadOrCreateName(); err != nil {
@@ -194,12 +194,12 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 	}
 	n.log = slog.New(logthrottle.New(n.cfg.Logger.Handler())).With("node", n.cfg.ID)
 
-	rpcLis, err := rpc.Listen(n.cfg.orDefault(n.cfg.RPC, DefaultRPC), n.cfg.RPC == "")
+	rpcLis, err := rpc.Listen(n.cfg.addressOrDefault(n.cfg.RPC, DefaultRPC), n.cfg.RPC == "")
 	if err != nil {
 		return err
 	}
 	down.add(func() { rpcLis.Close() })
-	n.info = Info{ID: n.cfg.ID, PID: os.Getpid(), Roles: n.cfg.Roles, RPC: n.cfg.advertised(rpcLis.Addr()), Registry: n.cfg.Registry}
+	n.info = Info{ID: n.cfg.ID, PID: os.Getpid(), Roles: n.cfg.Roles, RPC: n.cfg.advertisedAddress(rpcLis.Addr()), Registry: n.cfg.Registry}
 	if n.cfg.AdvertiseRPC != "" {
 		n.info.RPC = n.cfg.AdvertiseRPC
 	}
@@ -214,10 +214,10 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 		return err
 	}
 	down.add(n.closeConns)
-	if err := n.joinIdentity(ctx); err != nil {
+	if err := n.resolveClusterIdentity(ctx); err != nil {
 		return err
 	}
-	if err := n.agreeOnLease(ctx); err != nil {
+	if err := n.agreeOnLeaseTTL(ctx); err != nil {
 		return err
 	}
 
@@ -231,24 +231,24 @@ func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 	if err := n.serveRPC(sctx, &servers, rpcLis); err != nil {
 		return err
 	}
-	if err := n.serveModels(sctx, gctx, g, &servers); err != nil {
+	if err := n.startServingAndHTTP(sctx, gctx, g, &servers); err != nil {
 		return err
 	}
-	if err := errors.Join(broker.WriteAccess(n.cfg.DataDir, n.cfg.StreamAccess), writeInfo(n.cfg.DataDir, n.info)); err != nil {
-		return dirError(err)
+	if err := errors.Join(broker.WriteCredentials(n.cfg.DataDir, n.cfg.StreamAccess), writeInfo(n.cfg.DataDir, n.info)); err != nil {
+		return dataDirWriteError(err)
 	}
-	g.Go(func() error { return n.followLease(gctx) })
+	g.Go(func() error { return n.followLeaseTTLChanges(gctx) })
 	g.Go(func() error { return n.runSessions(gctx) })
 	g.Go(func() error { return n.watchForLostVolume(gctx) })
 	if n.broker != nil {
 		g.Go(func() error { return n.broker.AwaitFailure(gctx) })
-		g.Go(func() error { return n.watchForRivalHost(gctx) })
+		g.Go(func() error { return n.watchForOtherStreamHost(gctx) })
 	} else if n.cfg.StreamURL == "" && n.cluster != nil {
-		g.Go(func() error { return n.followStream(gctx) })
-		g.Go(func() error { return n.callStream(gctx, nc) })
+		g.Go(func() error { return n.followStreamHostChanges(gctx) })
+		g.Go(func() error { return n.contactStreamHostWhenLost(gctx, nc) })
 	}
 	if n.broker != nil || n.cfg.StreamURL != "" {
-		s := &diskMonitor{n: n, reserve: diskspace.NewReserve(n.cfg.DataDir, n.cfg.MaxDisk)}
+		s := &diskMonitor{n: n, reserve: diskspace.NewEmergencyReserve(n.cfg.DataDir, n.cfg.MaxDisk)}
 		g.Go(func() error { return s.run(gctx) })
 	}
 	err = g.Wait()
@@ -275,8 +275,8 @@ func nonce(bytes int) string {
 	return hex.EncodeToString(b)
 }
 
-// dirError wraps an error from writing to the data directory.
-func dirError(err error) error {
+// dataDirWriteError wraps an error from writing to the data directory.
+func dataDirWriteError(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return fmt.Errorf("the data directory's disk is full; free space and start the node again: %w", tidemill.ErrFull)
 	}
@@ -296,13 +296,13 @@ func (n *Node) openStores(ctx context.Context, nc *nats.Conn, down *closers) err
 	case n.cluster == nil:
 		err = tidemill.Invalid("a node without gossip has no object store", "give --store URL, or --join")
 	default:
-		n.bucket, err = n.remoteStore(ctx)
+		n.bucket, err = n.openRemoteStore(ctx)
 	}
 	if err != nil {
 		return err
 	}
 	down.add(func() { n.bucket.Close() })
-	own, err := readIdentity(n.cfg.DataDir)
+	own, err := readClusterIdentity(n.cfg.DataDir)
 	if err != nil {
 		return err
 	}
@@ -328,9 +328,9 @@ func (n *Node) openStores(ctx context.Context, nc *nats.Conn, down *closers) err
 	return nil
 }
 
-// dial returns a shared connection to another node. With TLS, that node's certificate must have the given role.
-func (n *Node) dial(addr, role string) (*grpc.ClientConn, error) {
-	key := peerKey{addr, role}
+// sharedPeerConn returns a shared connection to another node. With TLS, that node's certificate must have the given role.
+func (n *Node) sharedPeerConn(addr, role string) (*grpc.ClientConn, error) {
+	key := peerConnKey{addr, role}
 	if !n.cfg.Security.TLS() {
 		key.role = "" // without TLS there are no roles, so all share one connection
 	}
@@ -342,15 +342,15 @@ func (n *Node) dial(addr, role string) (*grpc.ClientConn, error) {
 	if c := n.conns[key]; c != nil {
 		return c, nil
 	}
-	c, err := n.connect(addr, role)
+	c, err := n.newPeerConn(addr, role)
 	if err == nil {
 		n.conns[key] = c
 	}
 	return c, err
 }
 
-// connect opens a new connection to another node. The caller must close it.
-func (n *Node) connect(addr, role string) (*grpc.ClientConn, error) {
+// newPeerConn opens a new connection to another node. The caller must close it.
+func (n *Node) newPeerConn(addr, role string) (*grpc.ClientConn, error) {
 	cfg := rpc.ClientConfig{Protocols: n.cfg.Protocols}
 	if n.cfg.Security.TLS() {
 		creds, err := n.cfg.Security.ClientCredentials(role)
@@ -371,9 +371,9 @@ func (n *Node) closeConns() {
 	n.conns = nil
 }
 
-// rpcHandlers returns the number of goroutines that wait for calls from other nodes. A parameter server needs more,
+// rpcHandlerCount returns the number of goroutines that wait for calls from other nodes. A parameter server needs more,
 // because it has one open call for each partition that is being trained.
-func (n *Node) rpcHandlers() uint32 {
+func (n *Node) rpcHandlerCount() uint32 {
 	if n.cfg.hasRole(RolePS) {
 		return 512
 	}
@@ -388,7 +388,7 @@ const clusterStreams = 1 << 15
 // serveRPC starts the gRPC server for other nodes and for commands.
 func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener) error {
 	policy := n.rolesByMethod()
-	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: rightsLimiter(), Attend: n.failReadsOnOutage, Done: n.auditCall, Protocols: n.cfg.Protocols, Handlers: n.rpcHandlers()}
+	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: rightsLimiter(), Attend: n.failReadsOnOutage, Done: n.auditGRPCCall, Protocols: n.cfg.Protocols, Handlers: n.rpcHandlerCount()}
 	cfg.MaxStreams = clusterStreams
 	if n.cfg.Security.TLS() {
 		creds, err := n.cfg.Security.ServerCredentials(rpc.RequireClientCerts)
@@ -400,23 +400,23 @@ func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener
 	srv := rpc.NewServer(cfg)
 	if n.cfg.hostsStore() {
 		storepb.RegisterStoreServer(srv, remoteblob.NewServer(n.bucket, remoteblob.BlobAuthorizers{
-			Read:  func(ctx context.Context, name string) error { return mayRead(ctx, policy, name) },
-			Write: func(ctx context.Context, name string) error { return mayWrite(ctx, policy, name) },
+			Read:  func(ctx context.Context, name string) error { return mayReadBlob(ctx, policy, name) },
+			Write: func(ctx context.Context, name string) error { return mayWriteBlob(ctx, policy, name) },
 		}))
 	}
 	ps.Register(srv, psProxy{n})
 	link.Register(srv, trainerProxy{n}, trainerProxy{n})
 	judge.Register(srv, judgeProxy{n})
 	api.Register(srv, api.Server{Lead: n.leaderJobService, Own: n.Jobs})
-	quality.Register(srv, historyProxy{n})
-	topics.Register(srv, n.offeredStream())
+	quality.Register(srv, qualityServiceProxy{n})
+	topics.Register(srv, n.streamForCallers())
 	g.Go(func() error { return rpc.Serve(ctx, srv, lis, 2*time.Second) })
 	return nil
 }
 
-// serveModels starts the serving role, if the node has it, and the HTTP server that every node has for metrics.
-func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group) error {
-	if err := n.openAccess(); err != nil {
+// startServingAndHTTP starts the serving role, if the node has it, and the HTTP server that every node has for metrics.
+func (n *Node) startServingAndHTTP(sctx, ctx context.Context, g, servers *errgroup.Group) error {
+	if err := n.loadAccessRules(); err != nil {
 		return err
 	}
 	var models http.Handler
@@ -431,47 +431,47 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 			g.Go(func() error { return l.run(ctx) })
 		}
 		s, err := serving.New(serving.Config{
-			Liveness: n.checkLiveness, Store: n.bucket, Source: n.source, WithPipes: n.withPipes, Deltas: n.followDeltas, Models: n.cfg.Models, Poll: n.cfg.ServePoll, Idle: n.cfg.serveIdle, Version: n.cfg.Version, Isolator: n.isolators.serving, Tables: &n.tables,
-			Logger: n.log, Metrics: n.registry, Events: events, Sample: n.cfg.RequestShare, May: n.mayUse(), QueueTimeout: n.cfg.QueueTimeout, MaxStaleness: n.cfg.MaxStaleness, RefuseStale: n.cfg.RefuseStale,
+			Liveness: n.checkLiveness, Store: n.bucket, Source: n.source, WithPipes: n.specWithUpstreamPipes, Deltas: n.followDeltas, Models: n.cfg.Models, Poll: n.cfg.ServePoll, Idle: n.cfg.serveIdle, Version: n.cfg.Version, Isolator: n.isolators.serving, Tables: &n.tables,
+			Logger: n.log, Metrics: n.registry, Events: events, Sample: n.cfg.RequestShare, May: n.modelAuthorizer(), QueueTimeout: n.cfg.QueueTimeout, MaxStaleness: n.cfg.MaxStaleness, RefuseStale: n.cfg.RefuseStale,
 		})
 		if err != nil {
 			return err
 		}
 		n.serving = s
-		models = n.crossOrigin(s.Handler(n.mayRoute, protocols(s)...))
+		models = n.withCORS(s.Handler(n.authorizePredictionHTTP, predictionProtocols(s)...))
 		if err := n.listenGRPC(sctx, servers); err != nil {
 			return err
 		}
 		g.Go(func() error { return n.runServing(ctx, s) })
 		g.Go(func() error { return n.watchChampions(ctx, s) })
-		g.Go(func() error { return n.reportRequests(ctx, s) })
+		g.Go(func() error { return n.publishRequestColumnCounts(ctx, s) })
 	}
 	return n.listenHTTP(sctx, servers, func(at net.Addr) http.Handler {
-		n.openAppends(at)
+		n.setUpAppendRoute(at)
 		return n.router(models)
 	})
 }
 
-// renewLease writes the current state of this process to its session lease. The argument leaves marks the member as
+// updateSessionLease writes the current state of this process to its session lease. The argument leaves marks the member as
 // leaving the cluster, and later calls keep that mark.
-func (n *Node) renewLease(s *lease.Session, m tidemill.Member, leaves bool) error {
+func (n *Node) updateSessionLease(s *lease.Session, m tidemill.Member, leaves bool) error {
 	n.renewing.Lock()
 	defer n.renewing.Unlock()
 	if leaves {
 		n.leaver = m.ID
 	}
-	value, err := n.sessionValue(m, n.leaver == m.ID)
+	value, err := n.sessionLeaseValue(m, n.leaver == m.ID)
 	if err != nil {
 		return err
 	}
 	return s.SetValue(value)
 }
 
-// sessionValue returns the description of this process that its session lease stores.
-func (n *Node) sessionValue(m tidemill.Member, leaving bool) ([]byte, error) {
+// sessionLeaseValue returns the description of this process that its session lease stores.
+func (n *Node) sessionLeaseValue(m tidemill.Member, leaving bool) ([]byte, error) {
 	unreached, _ := n.reach.unreached()
 	return json.Marshal(wire.Lease{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Unloaded: n.modelLoadFailures(), Session: wire.Session{
-		Member: m, Leaving: leaving, Roles: n.cfg.Roles, Slots: n.cfg.Slots, Profiles: n.profiles(), Protocols: n.cfg.Protocols, Unreached: unreached,
+		Member: m, Leaving: leaving, Roles: n.cfg.Roles, Slots: n.cfg.Slots, Profiles: n.numericProfiles(), Protocols: n.cfg.Protocols, Unreached: unreached,
 		Version: n.cfg.Version, Rules: tidemill.RulesNow,
 	}})
 }

@@ -15,16 +15,16 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// OpenCopy opens the stream in the data directory of a stopped node, for use by this process only. The caller must call
+// OpenOfflineStream opens the stream in the data directory of a stopped node, for use by this process only. The caller must call
 // done.
-func OpenCopy(ctx context.Context, dir string) (s *natsource.Stream, done func(), err error) {
+func OpenOfflineStream(ctx context.Context, dir string) (s *natsource.Stream, done func(), err error) {
 	var down closers
 	defer func() {
 		if err != nil {
 			down.run()
 		}
 	}()
-	if err := CheckRestore(dir); err != nil {
+	if err := CheckNoIncompleteRestore(dir); err != nil {
 		return nil, nil, err
 	}
 	stream := filepath.Join(dir, "stream")
@@ -53,8 +53,8 @@ func OpenCopy(ctx context.Context, dir string) (s *natsource.Stream, done func()
 	return s, down.run, nil
 }
 
-// ClusterOf returns the name of the cluster that a stream belongs to.
-func ClusterOf(ctx context.Context, nc *nats.Conn) (string, error) {
+// ClusterNameOfStream returns the name of the cluster that a stream belongs to.
+func ClusterNameOfStream(ctx context.Context, nc *nats.Conn) (string, error) {
 	js, err := jetstream.New(nc)
 	if err != nil {
 		return "", err
@@ -67,6 +67,6 @@ func ClusterOf(ctx context.Context, nc *nats.Conn) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read the cluster's name: %w: %w", tidemill.ErrUnavailable, err)
 	}
-	i, err := parseIdentity(e.Value(), "the stream")
+	i, err := parseClusterIdentity(e.Value(), "the stream")
 	return i.ID, err
 }

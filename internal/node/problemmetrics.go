@@ -20,8 +20,8 @@ const (
 	quickStatuses = 100 * time.Millisecond
 )
 
-// statusCache reads the statuses of all jobs for scrapes.
-type statusCache struct {
+// jobStatusCache reads the statuses of all jobs for scrapes.
+type jobStatusCache struct {
 	flight singleflight.Group
 	last   atomic.Pointer[cachedJobStatuses]
 }
@@ -34,7 +34,7 @@ type cachedJobStatuses struct {
 }
 
 // get returns recent statuses.
-func (s *statusCache) get(read func(context.Context) ([]jobs.Status, error)) ([]jobs.Status, error) {
+func (s *jobStatusCache) get(read func(context.Context) ([]jobs.Status, error)) ([]jobs.Status, error) {
 	if last := s.last.Load(); last == nil || last.took < quickStatuses || time.Since(last.at) > min(9*last.took, statusesLast/4) {
 		done := s.flight.DoChan("", func() (any, error) {
 			ctx, cancel := context.WithTimeout(context.Background(), statusesLast/2)
@@ -56,7 +56,7 @@ func (s *statusCache) get(read func(context.Context) ([]jobs.Status, error)) ([]
 }
 
 // collectProblems reports the problems of all jobs, and how the inputs of requests differ from those of training.
-func (k alertCollector) collectProblems(c chan<- prometheus.Metric) {
+func (k alertingMetricsCollector) collectProblems(c chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		c <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}

@@ -12,16 +12,16 @@ import (
 // Protocol is the version of the protocol between nodes.
 const Protocol = 1
 
-// DefaultProtocols returns the protocol versions that this program supports: its own and the previous one, so that a
+// SupportedProtocolVersions returns the protocol versions that this program supports: its own and the previous one, so that a
 // cluster can be upgraded node by node.
-func DefaultProtocols() tidemill.Protocols {
+func SupportedProtocolVersions() tidemill.Protocols {
 	return tidemill.Protocols{Min: max(1, Protocol-1), Max: Protocol}
 }
 
-// checkPeers returns an error if a running process shares no protocol version with this one. It is called once this
+// checkPeerProtocolVersions returns an error if a running process shares no protocol version with this one. It is called once this
 // process holds its own lease, so two processes that start together see each other, and running ones are not disturbed.
 // If gossip is on, it detects the same mismatch earlier.
-func (n *Node) checkPeers(ctx context.Context, own string) error {
+func (n *Node) checkPeerProtocolVersions(ctx context.Context, own string) error {
 	entries, err := n.sessions.List(ctx, wire.MemberPrefix)
 	if err != nil {
 		return fmt.Errorf("cannot list the other processes: %w", err)

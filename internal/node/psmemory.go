@@ -18,8 +18,8 @@ const (
 	memoryStep = 16 << 20
 )
 
-// watchMemory keeps the parameter server's memory figures in the session lease up to date, until ctx ends.
-func (n *Node) watchMemory(ctx context.Context, s *lease.Session, m tidemill.Member, p *ps.Server) {
+// publishPSMemory keeps the parameter server's memory figures in the session lease up to date, until ctx ends.
+func (n *Node) publishPSMemory(ctx context.Context, s *lease.Session, m tidemill.Member, p *ps.Server) {
 	defer n.psMemory.Store(nil)
 	tick := time.NewTicker(memoryEvery)
 	defer tick.Stop()
@@ -29,7 +29,7 @@ func (n *Node) watchMemory(ctx context.Context, s *lease.Session, m tidemill.Mem
 			return
 		case <-tick.C:
 		}
-		free, known := ram.ForHeap()
+		free, known := ram.AvailableForHeap()
 		if !known {
 			return
 		}
@@ -43,7 +43,7 @@ func (n *Node) watchMemory(ctx context.Context, s *lease.Session, m tidemill.Mem
 			continue
 		}
 		n.psMemory.Store(now)
-		if err := n.renewLease(s, m, false); err != nil {
+		if err := n.updateSessionLease(s, m, false); err != nil {
 			n.log.Warn("the server's free memory could not be reported", "err", err)
 		}
 	}

@@ -13,15 +13,15 @@ import (
 	"github.com/tidemill/tidemill/trainer/link"
 )
 
-// historyProxy implements quality.Service for gRPC callers and for the web page. Any judge can answer the calls about a
+// qualityServiceProxy implements quality.Service for gRPC callers and for the web page. Any judge can answer the calls about a
 // model, but only the leader has a job's learning curve. Calls that this node cannot answer are forwarded to the leader.
 // The web page bypasses the gRPC server, so the proxy applies failOnOutage itself.
-type historyProxy struct{ n *Node }
+type qualityServiceProxy struct{ n *Node }
 
 var errLeaderChanged = fmt.Errorf("the leader has just changed: %w", tidemill.ErrNotReady)
 
-// onJudge runs a call on this node's judge through local. If the node has no judge, it runs remote on the leader.
-func onJudge[T any](ctx context.Context, n *Node, local func(context.Context, *judge.Judge) (T, error), remote func(context.Context, quality.Service) (T, error)) (T, error) {
+// callLocalJudgeOrLeader runs a call on this node's judge through local. If the node has no judge, it runs remote on the leader.
+func callLocalJudgeOrLeader[T any](ctx context.Context, n *Node, local func(context.Context, *judge.Judge) (T, error), remote func(context.Context, quality.Service) (T, error)) (T, error) {
 	return failOnOutage(ctx, n, func(ctx context.Context) (zero T, _ error) {
 		if j := n.local.judge.Load(); j != nil {
 			return local(ctx, j)
@@ -37,8 +37,8 @@ func onJudge[T any](ctx context.Context, n *Node, local func(context.Context, *j
 	})
 }
 
-func (s historyProxy) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*quality.GateRecords, error) {
-	return onJudge(ctx, s.n,
+func (s qualityServiceProxy) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*quality.GateRecords, error) {
+	return callLocalJudgeOrLeader(ctx, s.n,
 		func(ctx context.Context, j *judge.Judge) (*quality.GateRecords, error) {
 			return j.History(ctx, model, versionsAfter, changesAfter)
 		},
@@ -47,8 +47,8 @@ func (s historyProxy) Judged(ctx context.Context, model string, versionsAfter, c
 		})
 }
 
-func (s historyProxy) Matters(ctx context.Context, model string) (*quality.ColumnImportance, error) {
-	return onJudge(ctx, s.n,
+func (s qualityServiceProxy) Matters(ctx context.Context, model string) (*quality.ColumnImportance, error) {
+	return callLocalJudgeOrLeader(ctx, s.n,
 		func(ctx context.Context, j *judge.Judge) (*quality.ColumnImportance, error) {
 			return j.Importance(ctx, model)
 		},
@@ -57,28 +57,28 @@ func (s historyProxy) Matters(ctx context.Context, model string) (*quality.Colum
 		})
 }
 
-func (s historyProxy) Curves(ctx context.Context, model string) (*quality.Evaluation, error) {
-	return onJudge(ctx, s.n,
+func (s qualityServiceProxy) Curves(ctx context.Context, model string) (*quality.Evaluation, error) {
+	return callLocalJudgeOrLeader(ctx, s.n,
 		func(ctx context.Context, j *judge.Judge) (*quality.Evaluation, error) { return j.Curves(ctx, model) },
 		func(ctx context.Context, h quality.Service) (*quality.Evaluation, error) { return h.Curves(ctx, model) })
 }
 
-func (s historyProxy) Rivals(ctx context.Context, model string) ([]wire.Contender, error) {
-	return onJudge(ctx, s.n,
+func (s qualityServiceProxy) Rivals(ctx context.Context, model string) ([]wire.Contender, error) {
+	return callLocalJudgeOrLeader(ctx, s.n,
 		func(ctx context.Context, j *judge.Judge) ([]wire.Contender, error) { return j.Contenders(ctx, model) },
 		func(ctx context.Context, h quality.Service) ([]wire.Contender, error) { return h.Rivals(ctx, model) })
 }
 
-func (s historyProxy) Learned(ctx context.Context, job string) (progress.Curve, error) {
-	return failOnOutage(ctx, s.n, func(ctx context.Context) (progress.Curve, error) {
+func (s qualityServiceProxy) Learned(ctx context.Context, job string) (progress.LearningCurve, error) {
+	return failOnOutage(ctx, s.n, func(ctx context.Context) (progress.LearningCurve, error) {
 		own, conn, err := s.n.leaderJobService(ctx)
 		switch {
 		case err != nil:
-			return progress.Curve{}, err
+			return progress.LearningCurve{}, err
 		case own != nil:
 			return own.LearningCurve(ctx, job)
 		case rpc.IsForwarded(ctx):
-			return progress.Curve{}, errLeaderChanged
+			return progress.LearningCurve{}, errLeaderChanged
 		}
 		return quality.NewClient(conn, link.NewCommander(conn)).Learned(rpc.WithForwarded(ctx), job)
 	})

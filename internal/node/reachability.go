@@ -23,7 +23,7 @@ type reachabilityTracker struct {
 	followed atomic.Pointer[tidemill.Member] // leader from which the serving role last requested deltas; nil if there is none
 
 	mu   sync.Mutex
-	core reachCore // state of the tracked peers; guarded by mu
+	core reachabilityCore // state of the tracked peers; guarded by mu
 }
 
 const (
@@ -40,13 +40,13 @@ const (
 	reachTick   = 500 * time.Millisecond
 )
 
-// reachCore decides which members are unreached. It has no clock and no connections.
-type reachCore struct {
-	peers map[string]*peerState // tracked peers, by member id
-	lease time.Duration         // the cluster's lease time
+// reachabilityCore decides which members are unreached. It has no clock and no connections.
+type reachabilityCore struct {
+	peers map[string]*peerReachability // tracked peers, by member id
+	lease time.Duration                // the cluster's lease time
 }
 
-type peerState struct {
+type peerReachability struct {
 	addr      string
 	since     time.Time // when the connection was last made or broken
 	up        bool
@@ -56,13 +56,13 @@ type peerState struct {
 
 // step updates the peers' states. wanted maps the id of each member that the node needs to call to its address, and up
 // reports whether a connection is established. step reports whether the set of unreached members changed.
-func (c *reachCore) step(now time.Time, wanted map[string]string, up func(addr string) bool) (changed bool) {
+func (c *reachabilityCore) step(now time.Time, wanted map[string]string, up func(addr string) bool) (changed bool) {
 	if c.peers == nil {
-		c.peers = map[string]*peerState{}
+		c.peers = map[string]*peerReachability{}
 	}
 	for id, addr := range wanted {
 		if c.peers[id] == nil {
-			c.peers[id] = &peerState{since: now, up: true}
+			c.peers[id] = &peerReachability{since: now, up: true}
 		}
 		c.peers[id].addr = addr // update the address, because the store can move to another node
 	}
@@ -122,17 +122,17 @@ func addressesToCall(m tidemill.Member, assignments map[string]tidemill.Assignme
 	return out
 }
 
-// watchReach keeps the list of unreached members in m's session lease up to date, until ctx ends.
-func (n *Node) watchReach(ctx context.Context, s *lease.Session, m tidemill.Member, in <-chan tidemill.Assignment) {
+// watchReachability keeps the list of unreached members in m's session lease up to date, until ctx ends.
+func (n *Node) watchReachability(ctx context.Context, s *lease.Session, m tidemill.Member, in <-chan tidemill.Assignment) {
 	assignments := map[string]tidemill.Assignment{}
 	forJobs := map[string]string{}
 	update := func(wanted map[string]string) {
 		n.reach.mu.Lock()
 		n.reach.core.lease = n.leaseTime.clusterTTL()
-		changed := n.reach.core.step(time.Now(), wanted, n.connected)
+		changed := n.reach.core.step(time.Now(), wanted, n.isConnectedTo)
 		n.reach.mu.Unlock()
 		if changed {
-			n.reportReach(s, m)
+			n.reportUnreachedMembers(s, m)
 		}
 	}
 	update(nil) // reset the timers, so that the time without a session does not count
@@ -152,7 +152,7 @@ func (n *Node) watchReach(ctx context.Context, s *lease.Session, m tidemill.Memb
 			forJobs = addressesToCall(m, assignments)
 		case <-tick.C:
 			update(n.requiredPeers(ctx, m, forJobs))
-			if now := n.modelLoadFailures(); !maps.Equal(now, unloaded) && n.renewLease(s, m, false) == nil {
+			if now := n.modelLoadFailures(); !maps.Equal(now, unloaded) && n.updateSessionLease(s, m, false) == nil {
 				unloaded = now
 			}
 		}
@@ -174,7 +174,7 @@ func (n *Node) requiredPeers(ctx context.Context, m tidemill.Member, forJobs map
 	// Skip this on a node that is also a parameter server. Reporting the leader as unreached would cost it its shards,
 	// although shards need only calls in the other direction, from the leader to the server.
 	if !n.cfg.hasRole(RolePS) {
-		if leader := n.reach.deltaSourceTrainer(ctx, n.sessions, n.connected); leader != nil {
+		if leader := n.reach.deltaSourceTrainer(ctx, n.sessions, n.isConnectedTo); leader != nil {
 			out[leader.ID] = leader.Addr
 		}
 	}
@@ -206,8 +206,8 @@ func (n *Node) storeAddress() string {
 	return n.storeConn.liveAddress()
 }
 
-// reportReach publishes the unreached members in the metrics, the log and the session lease.
-func (n *Node) reportReach(s *lease.Session, m tidemill.Member) {
+// reportUnreachedMembers publishes the unreached members in the metrics, the log and the session lease.
+func (n *Node) reportUnreachedMembers(s *lease.Session, m tidemill.Member) {
 	ids, addrs := n.reach.unreached()
 	n.metrics.unreached.Reset()
 	for i, id := range ids {
@@ -218,14 +218,14 @@ func (n *Node) reportReach(s *lease.Session, m tidemill.Member) {
 	} else {
 		n.log.Info("can connect to all nodes that this one works with again")
 	}
-	if err := n.renewLease(s, m, false); err != nil {
+	if err := n.updateSessionLease(s, m, false); err != nil {
 		n.log.Warn("could not publish which nodes this one cannot reach", "err", err)
 	}
 }
 
-// connected reports whether a connection to another node's address is established. It starts reconnecting idle
+// isConnectedTo reports whether a connection to another node's address is established. It starts reconnecting idle
 // connections.
-func (n *Node) connected(addr string) bool {
+func (n *Node) isConnectedTo(addr string) bool {
 	n.mu.Lock()
 	var all []*grpc.ClientConn
 	for key, c := range n.conns {

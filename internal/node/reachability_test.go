@@ -13,7 +13,7 @@ import (
 // A member counts as unreached once its connection has been down for longer than a dead member's lease would last. It
 // counts as reached again once the connection is stable.
 func TestReachCore(t *testing.T) {
-	var c reachCore
+	var c reachabilityCore
 	now, up := time.Unix(0, 0), true
 	wanted := map[string]string{"p": "10.0.0.4:7947"}
 	step := func(after time.Duration) bool {
@@ -78,7 +78,7 @@ func TestCalls(t *testing.T) {
 // The store counts as unreached only after gossip would have noticed that its node is dead. It is probed at its current
 // address.
 func TestReachOfTheStore(t *testing.T) {
-	var c reachCore
+	var c reachabilityCore
 	began := time.Unix(0, 0)
 	step := func(at time.Duration, addr string) bool {
 		return c.step(began.Add(at), map[string]string{wire.StoreNode: addr}, func(addr string) bool { return addr == "new" })

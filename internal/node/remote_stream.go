@@ -83,21 +83,21 @@ func natsResponds(ctx context.Context, addr string) bool {
 	return err == nil && bytes.Equal(head, []byte("INFO"))
 }
 
-// checkSoleHost waits until no other member hosts the stream that is in this node's directory. It returns an error if
+// waitUntilSoleStreamHost waits until no other member hosts the stream that is in this node's directory. It returns an error if
 // such a member is alive, or if the directory is empty while the other members belong to a cluster. A node without
 // --join passes, unless its directory is empty and such members contact it.
-func (n *Node) checkSoleHost(ctx context.Context) error {
+func (n *Node) waitUntilSoleStreamHost(ctx context.Context) error {
 	if n.cluster == nil {
 		return nil
 	}
-	own, err := readIdentity(n.cfg.DataDir)
+	own, err := readClusterIdentity(n.cfg.DataDir)
 	if err != nil {
 		return err
 	}
 	empty := own.ID == "" && n.cfg.BeginAnew == ""
 	if len(n.cfg.Join) == 0 {
 		// A directory from a release without cluster names has no name but does have a stream, so it is not empty.
-		if _, err := os.Stat(filepath.Join(n.cfg.DataDir, "stream")); err == nil || !empty || !n.cfg.mayBeSeed() {
+		if _, err := os.Stat(filepath.Join(n.cfg.DataDir, "stream")); err == nil || !empty || !n.cfg.mayBeKnownGossipSeed() {
 			return nil
 		}
 		retry.Sleep(ctx, calledWithin)
@@ -123,7 +123,7 @@ func (n *Node) checkSoleHost(ctx context.Context) error {
 			greeted = 0
 		}
 		if greeted > 2 || time.Since(began) > forgetsWithin { // by now gossip would have dropped a dead host
-			return errors.Join(noteRival(n.cfg.DataDir, there), errStreamTaken(own.ID, there))
+			return errors.Join(recordOtherStreamHost(n.cfg.DataDir, there), errStreamHostedElsewhere(own.ID, there))
 		}
 	}
 }
@@ -134,14 +134,14 @@ func (n *Node) otherMembers() []cluster.Member {
 	return slices.DeleteFunc(n.cluster.Members(), func(m cluster.Member) bool { return m.Gossip == n.cluster.Addr() })
 }
 
-// mayBeSeed reports whether members of an earlier cluster may know this node's gossip address. They cannot know a port
+// mayBeKnownGossipSeed reports whether members of an earlier cluster may know this node's gossip address. They cannot know a port
 // that the system picks, and a node with all roles and no address flags is assumed to be alone.
-func (c *Config) mayBeSeed() bool {
+func (c *Config) mayBeKnownGossipSeed() bool {
 	if c.Gossip != "" {
 		_, port, _ := net.SplitHostPort(c.Gossip)
 		return port != "0"
 	}
-	return c.Host != "" || len(c.Roles) < len(AllRoles())
+	return c.Host != "" || len(c.Roles) < len(DefaultRoles())
 }
 
 // While the stream is down, a few members keep contacting its host's gossip address. A node that starts there on an
@@ -152,9 +152,9 @@ const (
 	calledWithin = 4 * callEvery
 )
 
-// isCaller reports whether the member with the ID self is one of those that try to contact a missing stream host. They
+// shouldContactStreamHost reports whether the member with the ID self is one of those that try to contact a missing stream host. They
 // are the first few members, by ID, that use a stream on another node.
-func isCaller(members []cluster.Member, self string) bool {
+func shouldContactStreamHost(members []cluster.Member, self string) bool {
 	before := 0
 	for _, m := range members {
 		if m.Follows != 0 && m.ID < self {
@@ -164,8 +164,8 @@ func isCaller(members []cluster.Member, self string) bool {
 	return before < callers
 }
 
-// callStream contacts the gossip address of the stream's host whenever the stream is disconnected, until ctx ends.
-func (n *Node) callStream(ctx context.Context, nc *nats.Conn) error {
+// contactStreamHostWhenLost contacts the gossip address of the stream's host whenever the stream is disconnected, until ctx ends.
+func (n *Node) contactStreamHostWhenLost(ctx context.Context, nc *nats.Conn) error {
 	lost := nc.StatusChanged(nats.DISCONNECTED, nats.RECONNECTING)
 	defer nc.RemoveStatusListener(lost)
 	for retry.Sleep(ctx, callEvery) {
@@ -174,7 +174,7 @@ func (n *Node) callStream(ctx context.Context, nc *nats.Conn) error {
 			case <-lost:
 			case <-ctx.Done():
 			}
-		} else if isCaller(n.cluster.Members(), n.cluster.Self().ID) {
+		} else if shouldContactStreamHost(n.cluster.Members(), n.cluster.Self().ID) {
 			n.cluster.Call(n.upstream.currentHost().Gossip)
 		}
 	}
@@ -207,15 +207,15 @@ func errLostStream(of string, names []string) error {
 		of, strings.Join(names, ", "), of, tidemill.ErrConflict)
 }
 
-// errStreamTaken returns the error for a node whose stream is already hosted by another node.
-func errStreamTaken(id string, by cluster.Member) error {
+// errStreamHostedElsewhere returns the error for a node whose stream is already hosted by another node.
+func errStreamHostedElsewhere(id string, by cluster.Member) error {
 	return fmt.Errorf("node %s at %s carries the stream of cluster %s, and this data directory is another copy of it. If both ran, each would accept rows that the other lacks. Nothing in this copy is deleted. `tidemill doctor` lists the rows that only this copy has. To replace the other node with this one, stop that node first: %w",
 		by.ID, by.Stream, id, tidemill.ErrConflict)
 }
 
-// watchForRivalHost returns an error, which stops the node, if another node hosts the same stream and is the preferred
+// watchForOtherStreamHost returns an error, which stops the node, if another node hosts the same stream and is the preferred
 // host. It returns nil when ctx ends.
-func (n *Node) watchForRivalHost(ctx context.Context) error {
+func (n *Node) watchForOtherStreamHost(ctx context.Context) error {
 	if n.cluster == nil {
 		return nil
 	}
@@ -243,7 +243,7 @@ func (n *Node) watchForRivalHost(ctx context.Context) error {
 			lost = 0
 		}
 		if lost > 4 {
-			return errors.Join(noteRival(n.cfg.DataDir, first), errStreamTaken(n.identity.ID, first))
+			return errors.Join(recordOtherStreamHost(n.cfg.DataDir, first), errStreamHostedElsewhere(n.identity.ID, first))
 		}
 	}
 	return nil
@@ -254,7 +254,7 @@ type remoteStream struct {
 	mu    sync.Mutex
 	at    cluster.Member // the member that hosts the stream; guarded by mu
 	conns []*nats.Conn   // open connections to the stream; guarded by mu
-	gone  time.Time      // time since which the host has been missing; used only by followStream
+	gone  time.Time      // time since which the host has been missing; used only by followStreamHostChanges
 }
 
 // currentHost returns the member whose stream this node follows. It returns the zero Member if the stream is this node's
@@ -271,7 +271,7 @@ const restartGrace = 5 * time.Second
 
 // findStreamHost returns the member that hosts this node's stream, and waits until there is one.
 func (n *Node) findStreamHost(ctx context.Context) (cluster.Member, error) {
-	own, err := readIdentity(n.cfg.DataDir)
+	own, err := readClusterIdentity(n.cfg.DataDir)
 	if err != nil {
 		return cluster.Member{}, err
 	}
@@ -320,19 +320,19 @@ func (n *Node) dialStreamHost(ctx context.Context, cfg broker.DialConfig) (*nats
 		u.mu.Lock()
 		u.at, u.conns = m, append(u.conns, nc)
 		u.mu.Unlock()
-		n.setStream("nats://" + m.Stream)
+		n.recordStreamURL("nats://" + m.Stream)
 		return nc, n.updateGossip(func(self *cluster.Member) { self.Follows = m.Began })
 	}
 }
 
-// followStream redirects this node's connections when the stream moves to another host, until ctx ends.
-func (n *Node) followStream(ctx context.Context) error {
+// followStreamHostChanges redirects this node's connections when the stream moves to another host, until ctx ends.
+func (n *Node) followStreamHostChanges(ctx context.Context) error {
 	for ctx.Err() == nil {
 		changed := n.cluster.Watch()
 		members := n.cluster.Members()
 		var again <-chan time.Time
 		if all := streamHosts(members, n.identity.ID); len(all) > 0 {
-			later, err := n.switchHost(mostFollowedHost(all, members), all)
+			later, err := n.switchStreamHost(mostFollowedHost(all, members), all)
 			if err != nil {
 				n.log.Warn("the stream has moved, and cannot be followed", "err", err)
 			}
@@ -349,9 +349,9 @@ func (n *Node) followStream(ctx context.Context) error {
 	return nil
 }
 
-// switchHost makes this node follow the stream host m, unless the current host is still among the given members. A true
+// switchStreamHost makes this node follow the stream host m, unless the current host is still among the given members. A true
 // result means that the caller should try again later, because the current host may only be restarting.
-func (n *Node) switchHost(m cluster.Member, all []cluster.Member) (later bool, err error) {
+func (n *Node) switchStreamHost(m cluster.Member, all []cluster.Member) (later bool, err error) {
 	u := &n.upstream
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -381,7 +381,7 @@ func (n *Node) switchHost(m cluster.Member, all []cluster.Member) (later bool, e
 		info := n.Info()
 		info.Stream = "nats://" + m.Stream
 		err := writeInfo(n.cfg.DataDir, info)
-		n.setStream(info.Stream)
+		n.recordStreamURL(info.Stream)
 		if err != nil {
 			return false, err
 		}
@@ -389,8 +389,8 @@ func (n *Node) switchHost(m cluster.Member, all []cluster.Member) (later bool, e
 	return false, n.updateGossip(func(self *cluster.Member) { self.Follows = m.Began })
 }
 
-// setStream records the stream's URL in the node's Info.
-func (n *Node) setStream(url string) {
+// recordStreamURL records the stream's URL in the node's Info.
+func (n *Node) recordStreamURL(url string) {
 	n.mu.Lock()
 	n.info.Stream = url
 	n.mu.Unlock()

@@ -75,7 +75,7 @@ func TestOneStreamOfAName(t *testing.T) {
 	if err := runUntilError(t, copied); !errors.Is(err, tidemill.ErrConflict) || !strings.Contains(err.Error(), strings.TrimPrefix(first.Info().Stream, "nats://")) {
 		t.Fatalf("a copy that joins: %v", err)
 	}
-	if r, ok, err := ReadRival(copied.DataDir); err != nil || !ok || r.Stream != first.Info().Stream {
+	if r, ok, err := ReadOtherStreamHost(copied.DataDir); err != nil || !ok || r.Stream != first.Info().Stream {
 		t.Errorf("the copy notes %+v %v %v", r, ok, err)
 	}
 	if _, err := os.Stat(filepath.Join(copied.DataDir, "stream")); err != nil {

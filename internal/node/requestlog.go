@@ -93,7 +93,7 @@ func (l *requestLog) write(ctx context.Context) {
 	defer b.Release()
 	requests := len(l.in)
 	for range requests {
-		appendRequest(b, <-l.in)
+		appendRequestLogRows(b, <-l.in)
 	}
 	if requests == 0 {
 		return
@@ -108,7 +108,7 @@ func (l *requestLog) write(ctx context.Context) {
 	}
 }
 
-func appendRequest(b *array.RecordBuilder, s serving.Sampled) {
+func appendRequestLogRows(b *array.RecordBuilder, s serving.Sampled) {
 	for i, features := range s.Features {
 		b.Field(0).(*array.TimestampBuilder).Append(arrow.Timestamp(s.At.UnixMilli()))
 		b.Field(1).(*array.StringBuilder).Append(s.Model)

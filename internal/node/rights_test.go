@@ -154,7 +154,7 @@ func TestRightsOnEveryPort(t *testing.T) {
 	for _, model := range cfg.Models {
 		chain, err := registry.ChampionChain(n.Bucket(), model)
 		if err == nil {
-			err = errors.Join(snapshot.WriteVersion(t.Context(), n.Bucket(), predicttest.Files(t, model, 1)),
+			err = errors.Join(snapshot.WriteVersion(t.Context(), n.Bucket(), predicttest.VersionFiles(t, model, 1)),
 				registry.AppendChampion(t.Context(), chain, tidemill.Champion{Model: model, Seq: 1, Version: 1, Kind: "gate", By: "gate", Why: "test"}))
 		}
 		if err != nil {

@@ -17,8 +17,8 @@ import (
 
 // rolesByMethod returns the roles that callTable allows for each gRPC method. A caller without one of them may still have
 // rights (grpc_rights.go).
-func (n *Node) rolesByMethod() rpc.Policy {
-	p := rpc.Policy{Plain: !n.cfg.Security.TLS(), Allow: map[string][]string{}}
+func (n *Node) rolesByMethod() rpc.RolePolicy {
+	p := rpc.RolePolicy{Plain: !n.cfg.Security.TLS(), Allow: map[string][]string{}}
 	for key, e := range callTable {
 		if strings.HasPrefix(key, "/") {
 			p.Allow[key] = e.roles
@@ -27,8 +27,8 @@ func (n *Node) rolesByMethod() rpc.Policy {
 	return p
 }
 
-// protocols returns the prediction protocols. Each declares its methods and routes; any other request is refused.
-func protocols(s *serving.Server) []serving.Protocol {
+// predictionProtocols returns the prediction protocols. Each declares its methods and routes; any other request is refused.
+func predictionProtocols(s *serving.Server) []serving.Protocol {
 	return []serving.Protocol{s.Common(), oip.New(s), tfs.New(s), kserve.New(s), openapi.New(s)}
 }
 
@@ -41,10 +41,10 @@ func (n *Node) rolesForModelAction(v serving.Verb) []string {
 	return []string{rpc.RoleClient, rpc.RoleAdmin}
 }
 
-// predictionPolicy returns the roles that may call each gRPC method on the prediction port.
-func (n *Node) predictionPolicy() rpc.Policy {
-	p := rpc.Policy{Plain: !n.cfg.Security.TLS(), Allow: map[string][]string{}}
-	for _, proto := range protocols(n.serving) {
+// rolesByPredictionMethod returns the roles that may call each gRPC method on the prediction port.
+func (n *Node) rolesByPredictionMethod() rpc.RolePolicy {
+	p := rpc.RolePolicy{Plain: !n.cfg.Security.TLS(), Allow: map[string][]string{}}
+	for _, proto := range predictionProtocols(n.serving) {
 		for method, verb := range proto.Methods {
 			p.Allow[method] = n.rolesForModelAction(verb)
 		}
@@ -55,8 +55,8 @@ func (n *Node) predictionPolicy() rpc.Policy {
 // admissionCheck returns a function that rejects calls before their message is read: unauthorized calls, and prediction requests
 // that admission control turns away.
 func (n *Node) admissionCheck(s *serving.Server) func(context.Context, string) (context.Context, error) {
-	authorize, predicts := n.authorize(s), map[string]bool{}
-	for _, p := range protocols(s) {
+	authorize, predicts := n.predictionRPCAuthorizer(s), map[string]bool{}
+	for _, p := range predictionProtocols(s) {
 		for method, verb := range p.Methods {
 			predicts[method] = verb == serving.Predict
 		}
@@ -66,7 +66,7 @@ func (n *Node) admissionCheck(s *serving.Server) func(context.Context, string) (
 			return ctx, nil // let gRPC report the unknown method
 		}
 		if err := authorize(ctx, method); err != nil {
-			n.auditCall(ctx, rpc.Finished{Method: method, Err: err})
+			n.auditGRPCCall(ctx, rpc.FinishedCall{Method: method, Err: err})
 			return ctx, err
 		}
 		if predicts[method] {
@@ -76,13 +76,13 @@ func (n *Node) admissionCheck(s *serving.Server) func(context.Context, string) (
 	}
 }
 
-// mayWrite checks whether the caller may write or delete a blob in this node's store.
-func mayWrite(ctx context.Context, p rpc.Policy, name string) error {
+// mayWriteBlob checks whether the caller may write or delete a blob in this node's store.
+func mayWriteBlob(ctx context.Context, p rpc.RolePolicy, name string) error {
 	return p.Check(ctx, fmt.Sprintf("writing %.200q", name), blobWriterRoles(name))
 }
 
-// mayRead checks whether the caller may read a blob from this node's store.
-func mayRead(ctx context.Context, p rpc.Policy, name string) error {
+// mayReadBlob checks whether the caller may read a blob from this node's store.
+func mayReadBlob(ctx context.Context, p rpc.RolePolicy, name string) error {
 	return p.Check(ctx, fmt.Sprintf("reading %.200q", name), blobReaderRoles(name))
 }
 
@@ -111,8 +111,8 @@ func blobWriterRoles(name string) []string {
 	return []string{RoleTrainer}
 }
 
-// checkMayForward returns an error if this node's certificate does not allow it to forward commands.
-func (n *Node) checkMayForward() error {
+// checkMayForwardCommands returns an error if this node's certificate does not allow it to forward commands.
+func (n *Node) checkMayForwardCommands() error {
 	if !n.cfg.Security.TLS() || n.cfg.hasRole(RoleTrainer) {
 		return nil
 	}

@@ -52,7 +52,7 @@ var foreign = []string{"/grpc.channelz.", "/grpc.lookup.", "/google."}
 func TestEveryMethodHasARule(t *testing.T) {
 	n := &Node{cfg: Config{Security: secured("x", "node")}}
 	rules := map[string][]string{}
-	for _, p := range []rpc.Policy{n.rolesByMethod(), n.predictionPolicy()} {
+	for _, p := range []rpc.RolePolicy{n.rolesByMethod(), n.rolesByPredictionMethod()} {
 		for m, roles := range p.Allow {
 			if _, twice := rules[m]; twice {
 				t.Errorf("%s has two rules", m)
@@ -66,7 +66,7 @@ func TestEveryMethodHasARule(t *testing.T) {
 		}
 		roles, ok := rules[m]
 		if !ok || len(roles) == 0 {
-			t.Errorf("%s has no rule; add its entry to call_table.go", m)
+			t.Errorf("%s has no rule; add its entry to authorization_table.go", m)
 		}
 		for _, r := range roles {
 			if !slices.Contains(rpc.Roles(), r) && !(r == rpc.Anyone && probes(m)) {
@@ -83,7 +83,7 @@ func TestEveryMethodHasARule(t *testing.T) {
 // The test checks invariants that the authorization policy must keep however its rules change.
 func TestLawsOfThePolicy(t *testing.T) {
 	n := &Node{cfg: Config{Security: secured("x", "node")}}
-	between, predictions := n.rolesByMethod().Allow, n.predictionPolicy().Allow
+	between, predictions := n.rolesByMethod().Allow, n.rolesByPredictionMethod().Allow
 	only := map[string][]string{
 		"/tidemill.trainer.v1.Trainer/Command": {rpc.RoleAdmin, RoleTrainer}, // a worker may not publish versions
 		"/tidemill.ps.v1.PS/Push":              {RoleWorker},                 // a replica may not push gradients
@@ -187,9 +187,9 @@ func TestWhoMayCallWhat(t *testing.T) {
 	}
 	served := map[string]int{}
 	for of, n := range nodes {
-		servers := map[string]rpc.Policy{n.Info().RPC: n.rolesByMethod()}
+		servers := map[string]rpc.RolePolicy{n.Info().RPC: n.rolesByMethod()}
 		if n.Info().GRPC != "" {
-			servers[n.Info().GRPC] = n.predictionPolicy()
+			servers[n.Info().GRPC] = n.rolesByPredictionMethod()
 		}
 		for addr, policy := range servers {
 			dial := func(sec rpc.Security) *grpc.ClientConn {
@@ -288,7 +288,7 @@ func routes(n *Node) map[[2]string][]string {
 	}
 	all[[2]string{http.MethodGet, "/no/such/route"}] = clients
 	fill := strings.NewReplacer("{model}", "m", "{version}", "1", "{label}", "champion", "{verb}", "predict")
-	for _, p := range protocols(n.serving) {
+	for _, p := range predictionProtocols(n.serving) {
 		for _, r := range p.Routes {
 			if r.Path == "/" {
 				continue // a client that accepts HTML gets the web page at this path

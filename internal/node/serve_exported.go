@@ -20,16 +20,16 @@ import (
 
 // This file serves an exported model, without a data directory, a stream or other nodes.
 
-// standalone returns a node that has only a serving.Server for f.
-func standalone(ctx context.Context, cfg Config, f *exported.File, down *closers) (*Node, error) {
+// newStandaloneNode returns a node that has only a serving.Server for f.
+func newStandaloneNode(ctx context.Context, cfg Config, f *exported.File, down *closers) (*Node, error) {
 	n := &Node{cfg: cfg, log: cfg.Logger, registry: prometheus.NewRegistry()}
 	n.metrics = newMetrics(prometheus.NewRegistry(), n) // the node metrics describe a cluster, so they go to a registry that is not published
-	if err := n.openAccess(); err != nil {
+	if err := n.loadAccessRules(); err != nil {
 		return nil, err
 	}
 	n.createIsolators(down)
 	s, unload, err := serving.NewStandalone(ctx, serving.Config{
-		Store: f.Store, Isolator: n.isolators.serving, Version: cfg.Version, May: n.mayUse(), Logger: n.log, Metrics: n.registry,
+		Store: f.Store, Isolator: n.isolators.serving, Version: cfg.Version, May: n.modelAuthorizer(), Logger: n.log, Metrics: n.registry,
 	}, f.Version.Model, f.Version.Number)
 	if err != nil {
 		return nil, err
@@ -39,13 +39,13 @@ func standalone(ctx context.Context, cfg Config, f *exported.File, down *closers
 	return n, nil
 }
 
-// ServeFile serves the exported model at path over all prediction protocols, until ctx ends. It uses the fields of cfg
+// ServeExportedModel serves the exported model at path over all prediction protocols, until ctx ends. It uses the fields of cfg
 // that concern the GRPC and HTTP ports; Logger is required. It calls ready once it is listening.
-func ServeFile(ctx context.Context, cfg Config, path string, ready func(tidemill.Version, Info) error) error {
-	return (&Node{cfg: cfg}).withDeadline(ctx, func(func(error)) error { return serveFile(ctx, cfg, path, ready) })
+func ServeExportedModel(ctx context.Context, cfg Config, path string, ready func(tidemill.Version, Info) error) error {
+	return (&Node{cfg: cfg}).runWithShutdownDeadline(ctx, func(func(error)) error { return serveExportedModel(ctx, cfg, path, ready) })
 }
 
-func serveFile(ctx context.Context, cfg Config, path string, ready func(tidemill.Version, Info) error) error {
+func serveExportedModel(ctx context.Context, cfg Config, path string, ready func(tidemill.Version, Info) error) error {
 	if err := cfg.checkStandalone(); err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func serveFile(ctx context.Context, cfg Config, path string, ready func(tidemill
 	}
 	var down closers
 	defer func() { down.run() }()
-	n, err := standalone(ctx, cfg, f, &down)
+	n, err := newStandaloneNode(ctx, cfg, f, &down)
 	f.Close()
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func serveFile(ctx context.Context, cfg Config, path string, ready func(tidemill
 	defer cancel()
 	context.AfterFunc(listening, cancel)
 	mux := http.NewServeMux()
-	mux.Handle("/", n.crossOrigin(n.serving.Handler(n.mayRoute, protocols(n.serving)...)))
+	mux.Handle("/", n.withCORS(n.serving.Handler(n.authorizePredictionHTTP, predictionProtocols(n.serving)...)))
 	mux.Handle(metricsRoute, n.authorizeRoute(metricsRoute, http.HandlerFunc(n.serveMetrics)))
 	if err = n.listenGRPC(listening, servers); err == nil {
 		err = n.listenHTTP(listening, servers, func(net.Addr) http.Handler { return mux })
@@ -85,24 +85,24 @@ func (c *Config) checkStandalone() error {
 	if c.GRPC == "-" && c.HTTP == "-" {
 		return tidemill.Invalid("--grpc and --http are both turned off", "leave one of them on")
 	}
-	for _, addr := range []string{c.orDefault(c.GRPC, DefaultGRPC), c.orDefault(c.HTTP, DefaultHTTP)} {
-		if err := c.Security.CheckListen(addr); addr != "-" && err != nil {
+	for _, addr := range []string{c.addressOrDefault(c.GRPC, DefaultGRPC), c.addressOrDefault(c.HTTP, DefaultHTTP)} {
+		if err := c.Security.CheckPlaintextListen(addr); addr != "-" && err != nil {
 			return err
 		}
 	}
 	return errors.Join(c.Security.Validate(), checkOrigins(c.Origins))
 }
 
-// DialFile returns a connection to a replica in this process that serves f. It opens no port. The caller must call
+// DialExportedModel returns a connection to a replica in this process that serves f. It opens no port. The caller must call
 // closeConns when done.
-func DialFile(ctx context.Context, f *exported.File) (conn *grpc.ClientConn, hangUp func(), err error) {
+func DialExportedModel(ctx context.Context, f *exported.File) (conn *grpc.ClientConn, hangUp func(), err error) {
 	var down closers
 	defer func() {
 		if err != nil {
 			down.run()
 		}
 	}()
-	n, err := standalone(ctx, Config{Logger: slog.New(slog.DiscardHandler)}, f, &down)
+	n, err := newStandaloneNode(ctx, Config{Logger: slog.New(slog.DiscardHandler)}, f, &down)
 	if err != nil {
 		return nil, nil, err
 	}

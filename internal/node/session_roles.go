@@ -33,16 +33,16 @@ import (
 func (n *Node) runSessions(ctx context.Context) error {
 	first := true
 	for ctx.Err() == nil {
-		n.awaitOwnStream(ctx)
+		n.waitForOwnClusterStream(ctx)
 		if ctx.Err() != nil {
 			break
 		}
 		m := tidemill.Member{ID: n.cfg.ID + "-" + nonce(4), Addr: n.info.RPC}
-		value, err := n.sessionValue(m, false)
+		value, err := n.sessionLeaseValue(m, false)
 		if err != nil {
 			return err
 		}
-		if err := n.replacePredecessor(ctx, m.ID); err != nil {
+		if err := n.deletePredecessorLeases(ctx, m.ID); err != nil {
 			// If this process's id is not saved, its successor has to wait for this process's lease to expire.
 			n.log.Warn("could not record this process in the data directory", "err", err)
 		}
@@ -52,8 +52,8 @@ func (n *Node) runSessions(ctx context.Context) error {
 		}
 		begun, refused := false, false
 		err = s.RunWhileHeld(ctx, 0, func(held context.Context) error {
-			n.saveEpoch(s.Epoch())
-			if err := n.checkPeers(held, m.ID); err != nil {
+			n.saveLeaseEpoch(s.Epoch())
+			if err := n.checkPeerProtocolVersions(held, m.ID); err != nil {
 				refused = errors.Is(err, tidemill.ErrInvalid)
 				return err
 			}
@@ -104,7 +104,7 @@ func (n *Node) runSession(ctx context.Context, s *lease.Session, m tidemill.Memb
 		n.drain(dctx, s, m)
 	}()
 	if n.cfg.hasRole(RoleWorker) {
-		go n.watchDevices(rctx, s, m)
+		go n.publishGPUProfileChanges(rctx, s, m)
 	}
 	err := n.runRoles(rctx, m, s, started)
 	if rctx.Err() != nil && errors.Is(err, context.Canceled) {
@@ -116,11 +116,11 @@ func (n *Node) runSession(ctx context.Context, s *lease.Session, m tidemill.Memb
 // runRoles runs the worker, the parameter server and the trainer as cluster member m, until ctx ends. Workers stop before
 // the parameter servers that they push to.
 func (n *Node) runRoles(ctx context.Context, m tidemill.Member, s *lease.Session, started func()) error {
-	alive := s.Valid
+	alive := s.IsHeld
 	if !n.cfg.hasRole(RolePS) && !n.cfg.hasRole(RoleWorker) && !n.cfg.hasRole(RoleTrainer) { // Only the roles ps, worker and trainer need job records.
 		n.local.member.Store(&m)
 		started()
-		n.watchReach(ctx, s, m, nil)
+		n.watchReachability(ctx, s, m, nil)
 		return nil
 	}
 	entries, err := n.records.Watch(ctx, wire.JobPrefix)
@@ -150,24 +150,24 @@ func (n *Node) runRoles(ctx context.Context, m tidemill.Member, s *lease.Session
 			p.Release() // free the memory: after a lost lease, a new server loads its shards in this process
 		}()
 		g.Go(func() error {
-			n.watchMemory(gctx, s, m, p)
+			n.publishPSMemory(gctx, s, m, p)
 			return nil
 		})
 	}
-	sequenced := new(merged.Caches)
+	sequenced := new(merged.RowCaches)
 	if n.cfg.hasRole(RoleTrainer) {
-		events := n.metrics.judgeEvents(n.cfg.Judge, n.hintServing)
+		events := n.metrics.instrumentJudgeEvents(n.cfg.Judge, n.notifyReplicasOfChampion)
 		events.Gap = func(model string) { n.metrics.gaps.WithLabelValues(model).Inc() }
-		events.Labelled = func(model string) { n.hintServing(tidemill.Champion{Model: model}) }
+		events.Labelled = func(model string) { n.notifyReplicasOfChampion(tidemill.Champion{Model: model}) }
 		j := judge.New(judge.Config{
-			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, Peer: n.judgeOf, WithPipes: n.withPipes,
+			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, Peer: n.judgeOf, WithPipes: n.specWithUpstreamPipes,
 			Logger: n.log, Events: events, Isolator: n.isolators.trainer, Tables: &n.tables,
 		})
 		n.local.judge.Store(j)
 		defer n.local.judge.Store(nil)
 		g.Go(func() error { return j.Run(gctx) })
 		pipes := pipe.New(pipe.Config{
-			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, Parts: n.topics.PartitionUsage, Logger: n.log, Events: n.metrics.pipeEvents(),
+			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, Parts: n.topics.PartitionUsage, Logger: n.log, Events: n.metrics.instrumentPipeEvents(),
 			Isolator: n.isolators.trainer, Tables: &n.tables, Note: func(ctx context.Context, name, kind, what string) error {
 				return jobrecord.AppendEvent(ctx, n.bucket, name, kind, what)
 			},
@@ -176,7 +176,7 @@ func (n *Node) runRoles(ctx context.Context, m tidemill.Member, s *lease.Session
 		var svc *jobs.Service
 		t := trainer.New(trainer.Config{
 			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, PS: n.psOf,
-			Logger: n.log, Events: n.metrics.trainerEvents(n.cfg.Trainer), Record: n.cfg.RecordTrainer, Judge: j, Deltas: j,
+			Logger: n.log, Events: n.metrics.instrumentTrainerEvents(n.cfg.Trainer), Record: n.cfg.RecordTrainer, Judge: j, Deltas: j,
 			LeaseTTL: n.leaseTime.ownTTL, Protocols: n.cfg.Protocols, KeepPlacement: n.cfg.KeepPlacement, Isolator: n.isolators.trainer, Tables: &n.tables, Sequenced: sequenced,
 			ReplayClasses: func(ctx context.Context, job string, l tidemill.LabelSpec) error {
 				return svc.ReplayClasses(ctx, job, l)
@@ -191,14 +191,14 @@ func (n *Node) runRoles(ctx context.Context, m tidemill.Member, s *lease.Session
 		n.local.trainer.Store(t)
 		defer n.local.trainer.Store(nil)
 		g.Go(func() error { return t.Run(gctx) })
-		v := &deathWatch{sessions: n.sessions, own: m.ID, dial: n.connect, log: n.log, alone: n.leaseTime.alone.Store}
+		v := &deadMemberEvictor{sessions: n.sessions, own: m.ID, dial: n.newPeerConn, log: n.log, alone: n.leaseTime.alone.Store}
 		g.Go(func() error { return v.run(gctx) })
 	}
 	if n.cfg.hasRole(RoleWorker) {
 		w := worker.New(worker.Config{
-			Member: m.ID, Slots: n.cfg.Slots, GPUs: n.gpus(), Source: n.source, PS: n.psOf, Trainer: n.trainerOf, Alive: alive,
+			Member: m.ID, Slots: n.cfg.Slots, GPUs: n.gpuCount(), Source: n.source, PS: n.psOf, Trainer: n.trainerOf, Alive: alive,
 			Graph:  func(ctx context.Context, sum string) ([]byte, error) { return snapshot.ReadGraph(ctx, n.bucket, sum) },
-			Logger: n.log, Events: n.metrics.workerEvents(n.workerEvents()), Record: n.cfg.RecordWorker, Sequenced: sequenced,
+			Logger: n.log, Events: n.metrics.instrumentWorkerEvents(n.workerCallbacks()), Record: n.cfg.RecordWorker, Sequenced: sequenced,
 		})
 		in := fan()
 		g.Go(func() error { return w.Run(gctx, in) })
@@ -209,7 +209,7 @@ func (n *Node) runRoles(ctx context.Context, m tidemill.Member, s *lease.Session
 		calling = fan()
 	}
 	g.Go(func() error {
-		n.watchReach(gctx, s, m, calling)
+		n.watchReachability(gctx, s, m, calling)
 		return nil
 	})
 	g.Go(func() error {
@@ -233,7 +233,7 @@ func (n *Node) psOf(_ context.Context, m tidemill.Member) (wire.PS, error) {
 	if m.Addr == "" {
 		return nil, fmt.Errorf("member %q is not known: %w", m.ID, tidemill.ErrUnavailable)
 	}
-	conn, err := n.dial(m.Addr, RolePS)
+	conn, err := n.sharedPeerConn(m.Addr, RolePS)
 	if err != nil {
 		return nil, err
 	}
@@ -247,7 +247,7 @@ func (n *Node) trainerOf(_ context.Context, m tidemill.Member) (wire.Coordinator
 			return t, nil
 		}
 	}
-	conn, err := n.dial(m.Addr, RoleTrainer)
+	conn, err := n.sharedPeerConn(m.Addr, RoleTrainer)
 	if err != nil {
 		return nil, err
 	}
@@ -256,7 +256,7 @@ func (n *Node) trainerOf(_ context.Context, m tidemill.Member) (wire.Coordinator
 
 // judgeOf returns the judge of another member.
 func (n *Node) judgeOf(_ context.Context, m tidemill.Member) (judge.Hand, error) {
-	conn, err := n.dial(m.Addr, RoleTrainer)
+	conn, err := n.sharedPeerConn(m.Addr, RoleTrainer)
 	if err != nil {
 		return nil, err
 	}
@@ -270,7 +270,7 @@ func (s judgeProxy) target(ctx context.Context) (judge.Service, error) {
 	if j := s.n.local.judge.Load(); j != nil {
 		return j, nil
 	}
-	if err := s.n.checkMayForward(); err != nil {
+	if err := s.n.checkMayForwardCommands(); err != nil {
 		return nil, err
 	}
 	leader, err := jobrecord.Leader(ctx, s.n.sessions)
@@ -280,7 +280,7 @@ func (s judgeProxy) target(ctx context.Context) (judge.Service, error) {
 	if own := s.n.local.member.Load(); own != nil && own.ID == leader.ID {
 		return nil, fmt.Errorf("this node is ending: %w", tidemill.ErrNotReady)
 	}
-	conn, err := s.n.dial(leader.Addr, RoleTrainer)
+	conn, err := s.n.sharedPeerConn(leader.Addr, RoleTrainer)
 	if err != nil {
 		return nil, err
 	}
@@ -361,16 +361,16 @@ func (n *Node) followDeltas(ctx context.Context, model string, f func(*delta.Del
 		return judgeProxy{n}.Follow(ctx, model, f)
 	}
 	n.reach.followed.Store(&leader)
-	conn, err := n.dial(leader.Addr, RoleTrainer)
+	conn, err := n.sharedPeerConn(leader.Addr, RoleTrainer)
 	if err != nil {
 		return err
 	}
 	return judge.NewClient(conn).Follow(ctx, model, f)
 }
 
-// hintServing makes this process's serving role check for the new champion immediately, and notifies the other
+// notifyReplicasOfChampion makes this process's serving role check for the new champion immediately, and notifies the other
 // replicas.
-func (n *Node) hintServing(c tidemill.Champion) {
+func (n *Node) notifyReplicasOfChampion(c tidemill.Champion) {
 	if n.serving != nil {
 		n.serving.Hint(c.Model)
 	}
@@ -419,7 +419,7 @@ func (s psProxy) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked
 	return p.Snapshot(ctx, req, marked)
 }
 
-func (s psProxy) Changes(ctx context.Context, req *wire.ChangesRequest, marked func()) (*delta.Delta, error) {
+func (s psProxy) Changes(ctx context.Context, req *wire.DeltaRequest, marked func()) (*delta.Delta, error) {
 	p, err := s.localServer()
 	if err != nil {
 		return nil, err
@@ -427,7 +427,7 @@ func (s psProxy) Changes(ctx context.Context, req *wire.ChangesRequest, marked f
 	return p.Changes(ctx, req, marked)
 }
 
-func (s psProxy) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
+func (s psProxy) Adopt(ctx context.Context, req *wire.AdoptShardRequest) error {
 	p, err := s.localServer()
 	if err != nil {
 		return err
@@ -435,7 +435,7 @@ func (s psProxy) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
 	return p.Adopt(ctx, req)
 }
 
-func (s psProxy) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.ShardPiece) error) error {
+func (s psProxy) Copy(ctx context.Context, req *wire.CopyShardRequest, piece func(*wire.ShardPiece) error) error {
 	p, err := s.localServer()
 	if err != nil {
 		return err
@@ -464,7 +464,7 @@ func (n *Node) leaderJobService(ctx context.Context) (*jobs.Service, grpc.Client
 	if j := n.Jobs(); j != nil && j.Leads() {
 		return j, nil, nil
 	}
-	if err := n.checkMayForward(); err != nil {
+	if err := n.checkMayForwardCommands(); err != nil {
 		return nil, nil, err
 	}
 	m, err := jobrecord.Leader(ctx, n.sessions)
@@ -474,7 +474,7 @@ func (n *Node) leaderJobService(ctx context.Context) (*jobs.Service, grpc.Client
 	if err != nil {
 		return nil, nil, err
 	}
-	conn, err := n.dial(m.Addr, RoleTrainer)
+	conn, err := n.sharedPeerConn(m.Addr, RoleTrainer)
 	if err != nil {
 		return nil, nil, err
 	}

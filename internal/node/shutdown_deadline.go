@@ -20,9 +20,9 @@ const (
 	hungWithin = 2 * time.Second
 )
 
-// withDeadline calls run, and returns its result. The shutdown begins when ctx ends, or when run calls stopping with its
-// cause. If it takes too long, withDeadline returns an error and abandons run.
-func (n *Node) withDeadline(ctx context.Context, run func(stopping func(error)) error) error {
+// runWithShutdownDeadline calls run, and returns its result. The shutdown begins when ctx ends, or when run calls stopping with its
+// cause. If it takes too long, runWithShutdownDeadline returns an error and abandons run.
+func (n *Node) runWithShutdownDeadline(ctx context.Context, run func(stopping func(error)) error) error {
 	done, stopping := make(chan error, 1), make(chan error, 1)
 	go func() {
 		done <- run(func(cause error) {

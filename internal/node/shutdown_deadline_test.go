@@ -21,7 +21,7 @@ func TestLastDeadline(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			began := time.Now()
-			err := n.withDeadline(ctx, func(stopping func(error)) error {
+			err := n.runWithShutdownDeadline(ctx, func(stopping func(error)) error {
 				retry.Sleep(t.Context(), time.Hour)
 				if cause == nil {
 					cancel()

@@ -40,9 +40,9 @@ func hostsStore(m cluster.Member) (role string, ok bool) {
 	return "", false
 }
 
-// remoteStore opens the object store that another node hosts: a node with role store, or else the node with role
+// openRemoteStore opens the object store that another node hosts: a node with role store, or else the node with role
 // stream.
-func (n *Node) remoteStore(ctx context.Context) (*blob.Bucket, error) {
+func (n *Node) openRemoteStore(ctx context.Context) (*blob.Bucket, error) {
 	m, err := n.waitForMember(ctx, "the object store", func(m cluster.Member) bool {
 		_, ok := hostsStore(m)
 		return ok
@@ -139,7 +139,7 @@ func (c *storeConn) conn() (*grpc.ClientConn, error) {
 	defer c.mu.Unlock()
 	next := c.currentHost()
 	role, _ := hostsStore(next)
-	conn, err := c.n.dial(next.RPC, role)
+	conn, err := c.n.sharedPeerConn(next.RPC, role)
 	if err != nil {
 		return nil, fmt.Errorf("the object store: %w", err)
 	}

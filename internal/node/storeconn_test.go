@@ -38,7 +38,7 @@ func TestCallers(t *testing.T) {
 		members = append(members, cluster.Member{ID: fmt.Sprint("w", i), Follows: 1})
 	}
 	for i, m := range members[1:] {
-		if isCaller(members, m.ID) != (i < callers) {
+		if shouldContactStreamHost(members, m.ID) != (i < callers) {
 			t.Errorf("%s calls: %v", m.ID, i >= callers)
 		}
 	}
@@ -50,13 +50,13 @@ func TestMayBeSeed(t *testing.T) {
 		cfg  Config
 		want bool
 	}{
-		{Config{Roles: AllRoles()}, false},
+		{Config{Roles: DefaultRoles()}, false},
 		{Config{Roles: []string{RoleStream}, Gossip: "127.0.0.1:0"}, false},
 		{Config{Roles: []string{RoleStream}}, true},
-		{Config{Roles: AllRoles(), Host: "10.0.0.5"}, true},
-		{Config{Roles: AllRoles(), Gossip: "127.0.0.1:7200"}, true},
+		{Config{Roles: DefaultRoles(), Host: "10.0.0.5"}, true},
+		{Config{Roles: DefaultRoles(), Gossip: "127.0.0.1:7200"}, true},
 	} {
-		if got := c.cfg.mayBeSeed(); got != c.want {
+		if got := c.cfg.mayBeKnownGossipSeed(); got != c.want {
 			t.Errorf("roles %v, host %q, gossip %q: %v", c.cfg.Roles, c.cfg.Host, c.cfg.Gossip, got)
 		}
 	}

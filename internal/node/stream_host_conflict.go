@@ -22,9 +22,9 @@ type hostingRecord struct {
 	Since  int64  `json:"since"` // start of hosting, in Unix milliseconds
 }
 
-// hostingSince returns the time since which a directory's stream has been hosted at url. For a new url it stores and
+// streamHostedSince returns the time since which a directory's stream has been hosted at url. For a new url it stores and
 // returns now.
-func hostingSince(dir, url string, now time.Time) (int64, error) {
+func streamHostedSince(dir, url string, now time.Time) (int64, error) {
 	var c hostingRecord
 	if err := readJSON(dir, hostingFile, &c); err != nil {
 		return 0, err
@@ -47,21 +47,21 @@ type OtherStreamHost struct {
 	At     time.Time `json:"at"`     // when this copy was refused
 }
 
-func noteRival(dir string, m cluster.Member) error {
+func recordOtherStreamHost(dir string, m cluster.Member) error {
 	return writeJSON(dir, rivalName, OtherStreamHost{Node: m.ID, Stream: "nats://" + m.Stream, At: time.Now().UTC().Truncate(time.Second)})
 }
 
-// forgetRival removes the rival file once the directory's stream has started after all.
-func forgetRival(dir string) error {
+// forgetOtherStreamHost removes the rival file once the directory's stream has started after all.
+func forgetOtherStreamHost(dir string) error {
 	if err := os.Remove(filepath.Join(dir, rivalName)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return dirError(err)
+		return dataDirWriteError(err)
 	}
 	return nil
 }
 
-// ReadRival returns the node in whose favour the data directory's stream was refused. ok is false if it was not
+// ReadOtherStreamHost returns the node in whose favour the data directory's stream was refused. ok is false if it was not
 // refused.
-func ReadRival(dir string) (r OtherStreamHost, ok bool, err error) {
+func ReadOtherStreamHost(dir string) (r OtherStreamHost, ok bool, err error) {
 	err = readJSON(dir, rivalName, &r)
 	return r, r.Stream != "", err
 }
@@ -88,7 +88,7 @@ func writeJSON(dir, name string, v any) error {
 	}
 	tmp := filepath.Join(dir, name+".tmp")
 	if err := os.WriteFile(tmp, append(b, '\n'), 0o644); err != nil {
-		return dirError(err)
+		return dataDirWriteError(err)
 	}
 	return os.Rename(tmp, filepath.Join(dir, name))
 }

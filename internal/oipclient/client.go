@@ -151,8 +151,8 @@ func (c *Client) Predict(ctx context.Context, model, version string, columns []s
 	return decodeAnswer(resp)
 }
 
-// Explained is an Answer together with the computed columns and contributions that were requested.
-type Explained struct {
+// ExplainedPredictions is an Answer together with the computed columns and contributions that were requested.
+type ExplainedPredictions struct {
 	Answer
 	Made arrow.RecordBatch // the requested computed columns; the caller releases the batch
 	// MemoryThrough is the append time of the newest row in the windowed aggregates. It is zero if the model has none
@@ -168,7 +168,7 @@ const prediction = "prediction"
 // Explain is like Predict, but also requests computed columns and contributions. The argument made names the computed
 // columns, which must be in ModelMetadata.Makes, and detail selects the contributions. A request for contributions may
 // have at most 64 rows.
-func (c *Client) Explain(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch, made []string, detail ContributionDetail) (*Explained, error) {
+func (c *Client) Explain(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch, made []string, detail ContributionDetail) (*ExplainedPredictions, error) {
 	req, err := newInferRequest(model, version, columns, rows)
 	if err != nil {
 		return nil, err
@@ -187,7 +187,7 @@ func (c *Client) Explain(ctx context.Context, model, version string, columns []s
 		return nil, fmt.Errorf("the answer has %d outputs: %w", len(outputs), tidemill.ErrCorrupt)
 	}
 	resp.Outputs, resp.RawOutputContents = outputs[:1], raw[:1]
-	e := &Explained{Stale: resp.Parameters["stale"].GetBoolParam()}
+	e := &ExplainedPredictions{Stale: resp.Parameters["stale"].GetBoolParam()}
 	if e.Answer, err = decodeAnswer(resp); err != nil {
 		return nil, err
 	}
@@ -203,7 +203,7 @@ func (c *Client) Explain(ctx context.Context, model, version string, columns []s
 	}()
 	if detail >= OfWords {
 		last := len(outputs) - 1
-		if e.Words, err = decodeWords(raw[last], int(rows.NumRows())); err != nil {
+		if e.Words, err = decodeWordContributions(raw[last], int(rows.NumRows())); err != nil {
 			return nil, err
 		}
 		outputs = outputs[:last]
@@ -211,13 +211,13 @@ func (c *Client) Explain(ctx context.Context, model, version string, columns []s
 	if detail >= OfColumns {
 		last := len(outputs) - 1
 		parameter := func(name string) string { return outputs[last].Parameters[name].GetStringParam() }
-		if e.Contributions, err = newContributions(parameter, raw[last], int(rows.NumRows()), e.Outputs); err != nil {
+		if e.Contributions, err = decodeContributions(parameter, raw[last], int(rows.NumRows()), e.Outputs); err != nil {
 			return nil, err
 		}
 		outputs = outputs[:last]
 	}
 	for i, o := range outputs[1:] {
-		col, err := madeColumn(o, raw[i+1], int(rows.NumRows()))
+		col, err := decodeComputedColumn(o, raw[i+1], int(rows.NumRows()))
 		if err != nil {
 			return nil, fmt.Errorf("column %q: %w", o.Name, err)
 		}
@@ -227,9 +227,9 @@ func (c *Client) Explain(ctx context.Context, model, version string, columns []s
 	return e, nil
 }
 
-// madeColumn decodes a computed column of n rows from a response. An output with two dimensions is a history column, a
+// decodeComputedColumn decodes a computed column of n rows from a response. An output with two dimensions is a history column, a
 // padded list per row.
-func madeColumn(o *servingpb.ModelInferResponse_InferOutputTensor, raw []byte, n int) (arrow.Array, error) {
+func decodeComputedColumn(o *servingpb.ModelInferResponse_InferOutputTensor, raw []byte, n int) (arrow.Array, error) {
 	nulls := o.Parameters[servingpb.ParamNulls].GetStringParam()
 	if len(o.Shape) != 2 {
 		return tensor.Decode(o.Datatype, raw, nulls, n)
@@ -245,21 +245,21 @@ func madeColumn(o *servingpb.ModelInferResponse_InferOutputTensor, raw []byte, n
 	return tensor.Unpad(elements, n)
 }
 
-// Prepared is a request that is already encoded, so that sending it is cheap.
-type Prepared struct{ message rpc.Encoded }
+// PreparedRequest is a request that is already encoded, so that sending it is cheap.
+type PreparedRequest struct{ message rpc.EncodedMessage }
 
-// Prepare encodes the request that Predict would send.
-func Prepare(model, version string, columns []string, rows arrow.RecordBatch) (*Prepared, error) {
+// PrepareRequest encodes the request that Predict would send.
+func PrepareRequest(model, version string, columns []string, rows arrow.RecordBatch) (*PreparedRequest, error) {
 	req, err := newInferRequest(model, version, columns, rows)
 	if err != nil {
 		return nil, err
 	}
 	message, err := proto.Marshal(req)
-	return &Prepared{message}, err
+	return &PreparedRequest{message}, err
 }
 
 // SendPrepared sends a prepared request, over a connection that rpc.Dial made.
-func (c *Client) SendPrepared(ctx context.Context, p *Prepared) (Answer, error) {
+func (c *Client) SendPrepared(ctx context.Context, p *PreparedRequest) (Answer, error) {
 	resp := new(servingpb.ModelInferResponse)
 	if err := c.conn.Invoke(ctx, servingpb.GRPCInferenceService_ModelInfer_FullMethodName, p.message, resp); err != nil {
 		return Answer{}, err

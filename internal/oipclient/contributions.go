@@ -46,8 +46,8 @@ type WordContribution struct {
 	Value  any    `json:"contribution"` // a float64, or a []any with one value per class
 }
 
-// decodeWords decodes the response output named by wordsOutput.
-func decodeWords(raw []byte, rows int) ([][]WordContribution, error) {
+// decodeWordContributions decodes the response output named by wordsOutput.
+func decodeWordContributions(raw []byte, rows int) ([][]WordContribution, error) {
 	column, err := tensor.Decode("BYTES", raw, "", rows)
 	if err != nil {
 		return nil, err
@@ -62,8 +62,8 @@ func decodeWords(raw []byte, rows int) ([][]WordContribution, error) {
 	return out, nil
 }
 
-// newContributions decodes the response output named by Contributing.
-func newContributions(parameter func(name string) string, raw []byte, rows, outputs int) (*Contributions, error) {
+// decodeContributions decodes the response output named by Contributing.
+func decodeContributions(parameter func(name string) string, raw []byte, rows, outputs int) (*Contributions, error) {
 	c := &Contributions{Background: parameter("background")}
 	if err := json.Unmarshal([]byte(parameter("columns")), &c.Columns); err != nil {
 		return nil, fmt.Errorf("the columns of contributions: %v: %w", err, tidemill.ErrCorrupt)

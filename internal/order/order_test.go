@@ -184,7 +184,7 @@ func TestHeldRowsWaitUnlessAReleasedOneFollows(t *testing.T) {
 func TestQueueAndSpans(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		from := tidemill.Cut{3, 0, 1 << 40}
-		q := NewQueue(7, from)
+		q := NewSpanQueue(7, from)
 		var all EncodedOrder
 		for range rapid.IntRange(0, 5).Draw(t, "adds") {
 			var picks EncodedOrder
@@ -225,13 +225,13 @@ func TestRoundsAreTheBatchesOfOnePartition(t *testing.T) {
 		spec := tidemill.TrainSpec{Batch: rapid.IntRange(1, 600).Draw(t, "batch"), Lanes: rapid.IntRange(1, 9).Draw(t, "lanes"), FirstBatch: 1}
 		spec.Round = rapid.IntRange(0, spec.Batch*spec.Lanes).Draw(t, "round")
 		rows, available := rapid.Int64Range(0, 1<<22).Draw(t, "rows"), rapid.Int64Range(1, 1<<14).Draw(t, "available")
-		one := tidemill.TrainSpec{Batch: int(RoundRows(&spec)), FirstBatch: 1}
-		size, _ := BatchesAt(&one, rows)
+		one := tidemill.TrainSpec{Batch: int(MaxRoundRows(&spec)), FirstBatch: 1}
+		size, _ := AlignedBatchesAt(&one, rows)
 		if r := Next(&tidemill.Spec{Train: spec}, rows, available, false); (r.Count > 0) != (available >= size) {
 			t.Fatalf("%+v with %d rows for rounds of %d", r, available, size)
 		}
 		r := Next(&tidemill.Spec{Train: spec}, rows, available, true)
-		if last, _ := BatchesAt(&one, rows+(r.Count-1)*r.Rows); r.Count < 1 || r.Rows != min(size, available) || last != size || r.FirstLane+r.Lanes > spec.Lanes {
+		if last, _ := AlignedBatchesAt(&one, rows+(r.Count-1)*r.Rows); r.Count < 1 || r.Rows != min(size, available) || last != size || r.FirstLane+r.Lanes > spec.Lanes {
 			t.Fatalf("%+v for rounds of %d", r, size)
 		}
 		sum := int64(0)
@@ -259,7 +259,7 @@ func TestShortBatchesDoNotMoveLaterBoundaries(t *testing.T) {
 		if rows > begin {
 			size, count = begin+size-rows, 1
 		}
-		if got, n := BatchesAt(&spec, rows); got != size || min(n, 1<<30) != min(count, 1<<30) {
+		if got, n := AlignedBatchesAt(&spec, rows); got != size || min(n, 1<<30) != min(count, 1<<30) {
 			t.Fatalf("%d batches of %d rows after %d, want %d of %d", n, got, rows, count, size)
 		}
 	})
@@ -287,7 +287,7 @@ func TestRoundsGrowByLanes(t *testing.T) {
 	s := &tidemill.Spec{Rules: tidemill.RulesNow, Train: tidemill.TrainSpec{Batch: 512, FirstBatch: 1, Lanes: 8}}
 	old := &tidemill.Spec{Rules: tidemill.RulesLanes, Train: s.Train}
 	for rows, want := range map[int64][2]int{500_000: {1, 1}, 600_000: {2, 2}, 1_000_000: {3, 2}, 1_900_000: {7, 4}, 2_100_000: {8, 8}} {
-		if got := [2]int{LanesAt(s, rows), LanesAt(old, rows)}; got != want {
+		if got := [2]int{LaneCountAt(s, rows), LaneCountAt(old, rows)}; got != want {
 			t.Errorf("after %d rows, editions 4 and 3 use %v lanes, want %v", rows, got, want)
 		}
 	}

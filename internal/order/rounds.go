@@ -11,24 +11,24 @@ import (
 // move on to the next group of lanes.
 const turnRows = 4096
 
-// RoundRows returns the maximum number of rows in a round of a job with lanes.
-func RoundRows(t *tidemill.TrainSpec) int64 {
+// MaxRoundRows returns the maximum number of rows in a round of a job with lanes.
+func MaxRoundRows(t *tidemill.TrainSpec) int64 {
 	if t.Round > 0 {
 		return int64(t.Round)
 	}
 	return int64(t.Batch) * int64(max(1, t.Lanes))
 }
 
-// Rounds describes consecutive training rounds of equal size: Count rounds, each with Rows positions of the merged log.
+// EqualSizeRounds describes consecutive training rounds of equal size: Count rounds, each with Rows positions of the merged log.
 // The lanes starting at FirstLane share each round: the first lane gets the first Step(0) positions, the second lane
 // the next Step(1), and so on.
-type Rounds struct {
+type EqualSizeRounds struct {
 	Rows, Count      int64
 	FirstLane, Lanes int
 }
 
 // Step returns the number of positions in the merged log that the i-th participating lane trains in each round.
-func (r Rounds) Step(i int) int64 {
+func (r EqualSizeRounds) Step(i int) int64 {
 	n := int64(r.Lanes)
 	return (r.Rows + n - 1 - int64(i)) / n
 }
@@ -36,44 +36,44 @@ func (r Rounds) Step(i int) int64 {
 // RoundSizeAt returns the size of a job's rounds after it has trained on the given number of rows, and how many rounds have
 // that size before it grows. After a short round, the next has the rest of the interrupted one, as in BatchesAt.
 func RoundSizeAt(s *tidemill.Spec, rows int64) (size, count int64) {
-	return aligned(rows, func(rows int64) (int64, int64) { return scheduledRoundSizeAt(s, rows) })
+	return alignToBatchBoundaries(rows, func(rows int64) (int64, int64) { return scheduledRoundSizeAt(s, rows) })
 }
 
 // scheduledRoundSizeAt is like RoundSizeAt, for a job without short rounds. The rounds equal the batches that a single-partition topic
-// would have with a train.batch of RoundRows. If the job's batches do not grow, the first round has the size of one
+// would have with a train.batch of MaxRoundRows. If the job's batches do not grow, the first round has the size of one
 // batch. With edition.SteppedRounds, rounds of several lanes grow by one lane at a time instead of doubling.
 func scheduledRoundSizeAt(s *tidemill.Spec, rows int64) (size, count int64) {
-	t, most := &s.Train, RoundRows(&s.Train)
+	t, most := &s.Train, MaxRoundRows(&s.Train)
 	whole := tidemill.TrainSpec{Batch: int(most), FirstBatch: cmp.Or(t.FirstBatch, t.Batch), Growth: t.Growth, Rest: t.Rest}
 	size, count = whole.BatchesAt(rows)
-	if !edition.SteppedRounds.In(s.Rules) || t.Lanes < 2 || t.Growth > 0 || rows < 0 || size == most || size < shareRows(t) {
+	if !edition.SteppedRounds.In(s.Rules) || t.Lanes < 2 || t.Growth > 0 || rows < 0 || size == most || size < maxLaneRowsPerRound(t) {
 		return size, count
 	}
-	share := shareRows(t)
+	share := maxLaneRowsPerRound(t)
 	size = min(most, max(size, rows/tidemill.BatchGrowth/share*share))
 	next := min(most, (size/share+1)*share)
 	return size, (tidemill.BatchGrowth*next - rows + size - 1) / size
 }
 
-// shareRows returns the maximum number of rows that one lane trains in a round.
-func shareRows(t *tidemill.TrainSpec) int64 {
-	return (RoundRows(t) + int64(t.Lanes) - 1) / int64(t.Lanes)
+// maxLaneRowsPerRound returns the maximum number of rows that one lane trains in a round.
+func maxLaneRowsPerRound(t *tidemill.TrainSpec) int64 {
+	return (MaxRoundRows(t) + int64(t.Lanes) - 1) / int64(t.Lanes)
 }
 
 // laneCountForSize returns the number of lanes that share a round of the given size.
 func laneCountForSize(t *tidemill.TrainSpec, size int64) int {
-	return int((size + shareRows(t) - 1) / shareRows(t))
+	return int((size + maxLaneRowsPerRound(t) - 1) / maxLaneRowsPerRound(t))
 }
 
-// BatchesAt returns the size of the next batches after the given number of rows, and how many have that size, for a job
+// AlignedBatchesAt returns the size of the next batches after the given number of rows, and how many have that size, for a job
 // with edition.AlignedBatches. Unlike TrainSpec.BatchesAt, after a short batch it returns the rest of the
 // batch that was interrupted. Later batches therefore have the same boundaries whether or not the stream paused.
-func BatchesAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
-	return aligned(rows, t.BatchesAt)
+func AlignedBatchesAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
+	return alignToBatchBoundaries(rows, t.BatchesAt)
 }
 
-// aligned returns the next batches of a schedule after the given number of rows, which may end within a batch.
-func aligned(rows int64, schedule func(rows int64) (size, count int64)) (size, count int64) {
+// alignToBatchBoundaries returns the next batches of a schedule after the given number of rows, which may end within a batch.
+func alignToBatchBoundaries(rows int64, schedule func(rows int64) (size, count int64)) (size, count int64) {
 	if rows < 0 {
 		return schedule(rows)
 	}
@@ -95,13 +95,13 @@ func aligned(rows int64, schedule func(rows int64) (size, count int64)) (size, c
 //
 // A round gets only as many lanes as it needs, because each push has a fixed cost. The lanes' shares of a round depend
 // only on its size.
-func Next(s *tidemill.Spec, rows, available int64, short bool) Rounds {
+func Next(s *tidemill.Spec, rows, available int64, short bool) EqualSizeRounds {
 	t := &s.Train
 	size, count := RoundSizeAt(s, rows)
 	if available < size && available > 0 && short {
 		size = available
 	}
-	r := Rounds{Rows: size, Count: min(count, available/size), Lanes: laneCountForSize(t, size)}
+	r := EqualSizeRounds{Rows: size, Count: min(count, available/size), Lanes: laneCountForSize(t, size)}
 	if groups := int64(t.Lanes / r.Lanes); groups > 1 && rows >= 0 {
 		r.FirstLane = int(rows/turnRows%groups) * r.Lanes
 		r.Count = min(r.Count, (turnRows-rows%turnRows+size-1)/size)
@@ -138,17 +138,17 @@ func (s LaneShare) CountInSpan(span Span) int64 { return span.Rows / s.Every * s
 // Rank returns the position in the merged log of the lane's i-th row, counted from the beginning of the first round.
 func (s LaneShare) Rank(i int64) int64 { return i/s.Rows*s.Every + s.Skip + i%s.Rows }
 
-// LanesAt returns the number of lanes that share a full round after the given number of rows.
-func LanesAt(s *tidemill.Spec, rows int64) int {
+// LaneCountAt returns the number of lanes that share a full round after the given number of rows.
+func LaneCountAt(s *tidemill.Spec, rows int64) int {
 	size, _ := scheduledRoundSizeAt(s, rows)
 	return laneCountForSize(&s.Train, size)
 }
 
-// AllLanesAt returns the number of rows after which a job's rounds are large enough to use all its lanes.
-func AllLanesAt(s *tidemill.Spec) (rows int64) {
+// RowsUntilAllLanesUsed returns the number of rows after which a job's rounds are large enough to use all its lanes.
+func RowsUntilAllLanesUsed(s *tidemill.Spec) (rows int64) {
 	for t := &s.Train; ; {
 		size, count := scheduledRoundSizeAt(s, rows)
-		if laneCountForSize(t, size) >= t.Lanes || size >= RoundRows(t) {
+		if laneCountForSize(t, size) >= t.Lanes || size >= MaxRoundRows(t) {
 			return rows
 		}
 		rows += size * count

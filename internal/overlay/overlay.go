@@ -59,8 +59,8 @@ func Write(root, dir string, edits []Edit) (string, error) {
 	return list, os.WriteFile(list, data, 0o600)
 }
 
-// Root returns the directory that contains the module's go.mod.
-func Root() (string, error) {
+// ModuleRoot returns the directory that contains the module's go.mod.
+func ModuleRoot() (string, error) {
 	out, err := exec.Command("go", "env", "GOMOD").Output()
 	if err != nil {
 		return "", fmt.Errorf("go env GOMOD: %w", err)

@@ -75,7 +75,7 @@ func makeVenv(ctx context.Context, venv, python string, logf func(string)) error
 		for _, fits := range pythons {
 			if v == fits {
 				logf(fmt.Sprintf("creating a Python %s environment for the peers", v))
-				return command(ctx, "cannot create the Python environment", "install Python's venv module (python3-venv on some systems)", c, "-m", "venv", venv)
+				return runCommand(ctx, "cannot create the Python environment", "install Python's venv module (python3-venv on some systems)", c, "-m", "venv", venv)
 			}
 		}
 	}
@@ -105,7 +105,7 @@ func (e *Env) install(ctx context.Context, venv, lock string, logf func(string))
 		size = "; with its CUDA packages this downloads about 2.5 GB and needs 5 GB on disk"
 	}
 	logf("installs " + lock + " with pip" + size)
-	err = command(ctx, "pip could not install "+lock, "check that pip can reach its index and that the disk has free space, then run this again; pip's own configuration selects the index",
+	err = runCommand(ctx, "pip could not install "+lock, "check that pip can reach its index and that the disk has free space, then run this again; pip's own configuration selects the index",
 		e.Python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-cache-dir", "--no-compile", "--only-binary=:all:", "--require-hashes", "-r", filepath.Join(e.Scripts, lock+".lock"))
 	if err != nil {
 		return err
@@ -113,8 +113,8 @@ func (e *Env) install(ctx context.Context, venv, lock string, logf func(string))
 	return os.WriteFile(done, nil, 0o644)
 }
 
-// command runs a program and waits for it. If the program fails, the error includes the last line of its output.
-func command(ctx context.Context, what, remedy, name string, args ...string) error {
+// runCommand runs a program and waits for it. If the program fails, the error includes the last line of its output.
+func runCommand(ctx context.Context, what, remedy, name string, args ...string) error {
 	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 	if err == nil {
 		return nil

@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/sparse"
 )
 
-// TakesDeltas reports whether deltas can be applied to m. That is impossible if its engine runs in another process.
-func (m *Model) TakesDeltas() bool {
+// AcceptsDeltas reports whether deltas can be applied to m. That is impossible if its engine runs in another process.
+func (m *Model) AcceptsDeltas() bool {
 	e := m.compiled.Engine
 	if s, ok := e.(*engine.BaselineStartModel); ok {
 		e = s.Model
@@ -47,7 +47,7 @@ func (m *Model) WithDelta(d *delta.Delta, stored *Model) (next *Model, err error
 		}
 	}()
 	tables, tensors := m.compiled.Engine.Tables(), m.compiled.Engine.Tensors()
-	if !m.TakesDeltas() || !d.CanUpdate(m.version.Lineage, m.Outputs()) || len(d.Tables) != len(tables) {
+	if !m.AcceptsDeltas() || !d.CanUpdate(m.version.Lineage, m.Outputs()) || len(d.Tables) != len(tables) {
 		return nil, fmt.Errorf("%w: it has lineage %q and %d tables", tidemill.ErrInvalid, d.Lineage, len(d.Tables))
 	}
 	f := &snapshot.VersionFiles{Version: m.version, Transforms: d.Transforms, Probes: snapshot.Probes{Rows: m.probes.Rows, Expected: d.Expected}}
@@ -62,7 +62,7 @@ func (m *Model) WithDelta(d *delta.Delta, stored *Model) (next *Model, err error
 	}
 	left := 0
 	for _, t := range tensors {
-		f.Tensors = append(f.Tensors, snapshot.FrozenTensor{TensorSpec: t, Values: make([]float32, t.Len())})
+		f.Tensors = append(f.Tensors, snapshot.VersionTensor{TensorSpec: t, Values: make([]float32, t.Len())})
 		left += t.Len()
 	}
 	for _, b := range d.Blocks {
@@ -76,7 +76,7 @@ func (m *Model) WithDelta(d *delta.Delta, stored *Model) (next *Model, err error
 	}
 	next = &Model{compiled: m.compiled, stream: m.stream, names: m.names}
 	if err = next.loadState(f); err == nil {
-		err = next.fillUpdated(f, m, stored)
+		err = next.fillTablesWithDelta(f, m, stored)
 	}
 	if err != nil {
 		next.Close()
@@ -93,8 +93,8 @@ func (m *Model) canRebaseOn(stored *Model) bool {
 		!slices.Equal(m.rootCut, stored.version.Cut) && delta.IsCutBetween(m.rootCut, stored.version.Cut, m.version.Cut)
 }
 
-// fillUpdated gives m the tables of prev, with the rows in f added as one more update.
-func (m *Model) fillUpdated(f *snapshot.VersionFiles, prev, stored *Model) error {
+// fillTablesWithDelta gives m the tables of prev, with the rows in f added as one more update.
+func (m *Model) fillTablesWithDelta(f *snapshot.VersionFiles, prev, stored *Model) error {
 	root, kept := prev, prev.updates
 	if prev.canRebaseOn(stored) {
 		root = stored
@@ -128,9 +128,9 @@ func (m *Model) fillUpdated(f *snapshot.VersionFiles, prev, stored *Model) error
 		if err != nil {
 			return err
 		}
-		t.markFull(m.shards(), f.Tables[i].Held, sparse.HeapAllocator{})
+		t.markShardsAtRowLimit(m.shardCount(), f.Tables[i].Held, sparse.HeapAllocator{})
 		m.tables = append(m.tables, t)
-		m.bytes += t.rows.TopBytes()
+		m.bytes += t.rows.TopLayerBytes()
 		newest.rows += len(t.rows.TopLayerRows().IDs) + len(t.rows.TopLayerRows().Gone)
 	}
 	m.updates = append(slices.Clone(kept[:apart]), newest)

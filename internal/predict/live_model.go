@@ -21,8 +21,8 @@ type Parameters interface {
 // would, and copies only the parameter rows that it needs. The parameters must not change during a call.
 type Live struct{ Scorer }
 
-// NewLive returns a scorer of p. Call Refresh before the first use, and after each change of p.
-func NewLive(compiled *model.Model, p Parameters) *Live {
+// NewLiveScorer returns a scorer of p. Call Refresh before the first use, and after each change of p.
+func NewLiveScorer(compiled *model.Model, p Parameters) *Live {
 	m := &Model{compiled: compiled}
 	for _, t := range compiled.Engine.Tensors() {
 		m.dense = append(m.dense, make([]float32, t.Len()))
@@ -63,8 +63,8 @@ func (l *Live) Refresh() error {
 	return nil
 }
 
-// gatherLive reads the parameter rows for the current inputs from s.live.
-func (s *Scorer) gatherLive() {
+// gatherLiveParameterRows reads the parameter rows for the current inputs from s.live.
+func (s *Scorer) gatherLiveParameterRows() {
 	for t := range s.params.Rows {
 		ids := s.lookups[t].Unique
 		s.params.Rows[t] = extend(s.params.Rows[t][:0], len(ids)*s.m.compiled.Layout.Tables[t].Dim)

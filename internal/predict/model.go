@@ -31,19 +31,19 @@ type Model struct {
 	tables   []*table
 	dense    [][]float32
 	probes   snapshot.Probes
-	bytes    int64           // memory used by the model, in bytes, excluding the table layers from a snapshot.Cache
+	bytes    int64           // memory used by the model, in bytes, excluding the table layers from a snapshot.TableCache
 	stream   map[string]bool // set of the topic's column names
 	names    colname.Set     // names of the topic's columns and of the job's computed columns
-	shared   []*sparse.Table // the layers that came from a snapshot.Cache
+	shared   []*sparse.Table // the layers that came from a snapshot.TableCache
 	updates  []mergedDeltas  // live updates, oldest first; each adds one layer on top of every table
 	rootCut  tidemill.Cut    // topic offsets up to which the tables are trained, not counting live updates
 
 	allocator *snapshot.BackgroundLoad   // allocator that owns this version's table memory
 	borrowed  []*snapshot.BackgroundLoad // allocators of other versions whose memory the tables refer to; the first holds the lowest layer
-	part      int                        // number of rows that PredictParts computes at a time; see partWork
+	part      int                        // number of rows that PredictInChunks computes at a time; see partWork
 }
 
-// partWork is the number of multiplications by dense weights that PredictParts does before it yields to other requests.
+// partWork is the number of multiplications by dense weights that PredictInChunks does before it yields to other requests.
 // It takes a few milliseconds.
 const partWork = 1 << 28
 
@@ -54,17 +54,17 @@ func Load(f *snapshot.VersionFiles) (*Model, error) { return LoadIsolated(f, nil
 // LoadIsolated builds a Model from a version's files, and runs engines that could crash the process through isolator. The
 // caller must close the Model. With a nil isolator it is the same as Load.
 func LoadIsolated(f *snapshot.VersionFiles, isolator engine.IsolatedCompiler) (*Model, error) {
-	return LoadOver(f, nil, isolator)
+	return LoadOnTopOfBase(f, nil, isolator)
 }
 
-// CanBeBase reports whether another version can be loaded on top of m with LoadOver. That is impossible if m's tables are
+// CanBeBase reports whether another version can be loaded on top of m with LoadOnTopOfBase. That is impossible if m's tables are
 // in another process.
 func (m *Model) CanBeBase() bool { return len(m.tables) == len(m.compiled.Engine.Tables()) }
 
-// LoadOver builds a Model from files whose tables hold only the rows that differ from base. It uses isolator as LoadIsolated
+// LoadOnTopOfBase builds a Model from files whose tables hold only the rows that differ from base. It uses isolator as LoadIsolated
 // does. The new Model shares the memory of base, unless the differences have grown large. base may be closed before the
 // new Model.
-func LoadOver(f *snapshot.VersionFiles, base *Model, isolator engine.IsolatedCompiler) (*Model, error) {
+func LoadOnTopOfBase(f *snapshot.VersionFiles, base *Model, isolator engine.IsolatedCompiler) (*Model, error) {
 	m, err := load(f, base, isolator)
 	if err != nil {
 		if m != nil {
@@ -82,8 +82,8 @@ const (
 	smallLayerRows = 1 << 10
 )
 
-// canLayer reports whether the rows in more can be stacked on every table without merging them into the lowest layer.
-func (m *Model) canLayer(more []snapshot.VersionTable) bool {
+// canStackRowsWithoutMerge reports whether the rows in more can be stacked on every table without merging them into the lowest layer.
+func (m *Model) canStackRowsWithoutMerge(more []snapshot.VersionTable) bool {
 	for i, t := range m.tables[:min(len(m.tables), len(more))] {
 		rows, layers := len(more[i].IDs), t.rows.Layers()
 		for _, l := range layers[1:] {
@@ -99,12 +99,12 @@ func (m *Model) canLayer(more []snapshot.VersionTable) bool {
 // retainSharedMemory keeps the memory of other versions from being reused until m is closed.
 func (m *Model) retainSharedMemory(memory ...*snapshot.BackgroundLoad) {
 	for _, b := range memory {
-		b.Share()
+		b.AddReference()
 	}
 	m.borrowed = append(m.borrowed, memory...)
 }
 
-// load implements LoadOver. On an error it still returns the Model if the caller has to close it.
+// load implements LoadOnTopOfBase. On an error it still returns the Model if the caller has to close it.
 func load(f *snapshot.VersionFiles, base *Model, isolator engine.IsolatedCompiler) (*Model, error) {
 	schema, err := model.DecodeSchema(f.SchemaIPC)
 	if err != nil {
@@ -132,8 +132,8 @@ func load(f *snapshot.VersionFiles, base *Model, isolator engine.IsolatedCompile
 	return m, m.fillTables(f, base)
 }
 
-// shards returns the number of the job's shards.
-func (m *Model) shards() int {
+// shardCount returns the number of the job's shards.
+func (m *Model) shardCount() int {
 	if n := m.compiled.Spec.Shards; n > 0 {
 		return n
 	}
@@ -143,7 +143,7 @@ func (m *Model) shards() int {
 // fillTables gives the model the tables in f. If base is not nil, they are layered on its tables.
 func (m *Model) fillTables(f *snapshot.VersionFiles, base *Model) error {
 	m.rootCut = f.Version.Cut
-	over := base != nil && base.canLayer(f.Tables)
+	over := base != nil && base.canStackRowsWithoutMerge(f.Tables)
 	if over {
 		m.retainSharedMemory(append(slices.Clone(base.borrowed), base.allocator)[0])
 	}
@@ -165,12 +165,12 @@ func (m *Model) fillTables(f *snapshot.VersionFiles, base *Model) error {
 				return err
 			}
 		}
-		t.markFull(m.shards(), nil, f.Beside)
+		t.markShardsAtRowLimit(m.shardCount(), nil, f.Beside)
 		m.tables = append(m.tables, t)
 		if f.Tables[i].Stack != nil {
 			m.shared = append(m.shared, t.rows.Layers()...)
 		} else {
-			m.bytes += t.rows.TopBytes()
+			m.bytes += t.rows.TopLayerBytes()
 		}
 	}
 	return nil
@@ -252,8 +252,8 @@ func (m *Model) WindowPlan() *windowed.Plan { return m.compiled.Memory }
 // Features returns the plan that turns complete rows into the engine's inputs.
 func (m *Model) Features() *feature.Plan { return m.compiled.Plan }
 
-// InStream reports whether the model's training topic has the named column, whether or not the model uses it.
-func (m *Model) InStream(column string) bool { return m.stream[column] }
+// TopicHasColumn reports whether the model's training topic has the named column, whether or not the model uses it.
+func (m *Model) TopicHasColumn(column string) bool { return m.stream[column] }
 
 // ColumnNames returns the names of the training topic's columns and of the job's computed columns.
 func (m *Model) ColumnNames() colname.Set { return m.names }
@@ -266,14 +266,14 @@ func (m *Model) Bytes() int64 {
 	n := m.bytes
 	for _, t := range m.tables {
 		if slices.Contains(m.shared, t.rows) {
-			n += t.rows.TopBytes()
+			n += t.rows.TopLayerBytes()
 		}
 	}
 	return n
 }
 
-// Footprint returns the memory that the model has to itself, in bytes, and the layers that it may share with other versions.
-func (m *Model) Footprint() (own int64, shared []*sparse.Table) { return m.bytes, m.shared }
+// MemoryFootprint returns the memory that the model has to itself, in bytes, and the layers that it may share with other versions.
+func (m *Model) MemoryFootprint() (own int64, shared []*sparse.Table) { return m.bytes, m.shared }
 
 // Tables returns the model's sparse tables.
 func (m *Model) Tables() []*sparse.Table {
@@ -287,7 +287,7 @@ func (m *Model) Tables() []*sparse.Table {
 // CheckFinite returns an error that names a value of the model that is not finite, or nil.
 func (m *Model) CheckFinite() error {
 	for _, t := range m.tables {
-		if id, found := t.rows.NonFinite(m.allocator); found {
+		if id, found := t.rows.FindNonFiniteRow(m.allocator); found {
 			return fmt.Errorf("table %s: the weights of id %d are not finite", t.spec.Name, id)
 		}
 	}
@@ -312,9 +312,9 @@ func (m *Model) firstNonFinite(v []float32) int {
 	return -1
 }
 
-// Warm predicts the probe rows once, as a batch and row by row, so that the first request finds the caches warm.
+// WarmUp predicts the probe rows once, as a batch and row by row, so that the first request finds the caches warm.
 // Without probe rows it does nothing.
-func (m *Model) Warm() error {
+func (m *Model) WarmUp() error {
 	rows, err := DecodeRows(m.probes.Rows)
 	if err != nil || rows == nil {
 		return err

@@ -141,9 +141,9 @@ func TestLevelsAgree(t *testing.T) {
 }
 
 func TestParityAndFinite(t *testing.T) {
-	f := predicttest.Files(t, "m", 1)
+	f := predicttest.VersionFiles(t, "m", 1)
 	m := load(t, f)
-	if err := m.Warm(); err != nil {
+	if err := m.WarmUp(); err != nil {
 		t.Fatal(err)
 	}
 	if rows, diff, err := m.CheckProbeRows(); rows != 16 || diff != 0 || err != nil {
@@ -168,7 +168,7 @@ func TestParityAndFinite(t *testing.T) {
 	if err := load(t, f).CheckFinite(); err == nil {
 		t.Fatal("a NaN weight is finite")
 	}
-	f = predicttest.Files(t, "m", 1)
+	f = predicttest.VersionFiles(t, "m", 1)
 	f.Tensors[0].Values[0] = float32(math.NaN())
 	m = load(t, f)
 	if err := m.CheckFinite(); err == nil {
@@ -192,7 +192,7 @@ func TestFilesThatDoNotFit(t *testing.T) {
 		"architecture":    func(f *snapshot.VersionFiles) { f.Spec.Architecture.Kind = "oracle" },
 		"feature":         func(f *snapshot.VersionFiles) { f.Spec.Features[0].Column = "nowhere" },
 	} {
-		f := predicttest.Files(t, "m", 1)
+		f := predicttest.VersionFiles(t, "m", 1)
 		spoil(f)
 		if _, err := predict.Load(f); !errors.Is(err, tidemill.ErrCorrupt) && !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("%s: %v, want ErrCorrupt or ErrInvalid", name, err)
@@ -201,7 +201,7 @@ func TestFilesThatDoNotFit(t *testing.T) {
 }
 
 func TestRowsThatCannotBeUsed(t *testing.T) {
-	s := load(t, predicttest.Files(t, "m", 1)).NewScorer()
+	s := load(t, predicttest.VersionFiles(t, "m", 1)).NewScorer()
 	rows := predicttest.Rows(3, 1)
 	defer rows.Release()
 	less := array.NewRecordBatch(arrow.NewSchema(rows.Schema().Fields()[1:], nil), rows.Columns()[1:], rows.NumRows())
@@ -234,12 +234,12 @@ func TestRowsThatCannotBeUsed(t *testing.T) {
 func TestConstant(t *testing.T) {
 	rows := predicttest.Rows(100, 9)
 	defer rows.Release()
-	labels, weights, err := load(t, predicttest.Files(t, "m", 1)).NewScorer().LabelsAndWeights(rows)
+	labels, weights, err := load(t, predicttest.VersionFiles(t, "m", 1)).NewScorer().LabelsAndWeights(rows)
 	if err != nil || len(weights) != 0 {
 		t.Fatal(weights, err)
 	}
 	spec := predicttest.Spec("m")
-	c := predict.NewConstant(&spec, []float32{0.25}, 40)
+	c := predict.NewBaselineFromValues(&spec, []float32{0.25}, 40)
 	positive, n := 10.5, 41.0
 	for i, l := range c.Losses(labels, nil, 0) {
 		want := -math.Log(1 - positive/n)
@@ -258,7 +258,7 @@ func TestConstant(t *testing.T) {
 		if kind == tidemill.Multiclass {
 			values = []float32{0, 0}
 		}
-		once, often := predict.NewConstant(&spec, values, 0), predict.NewConstant(&spec, values, 0)
+		once, often := predict.NewBaselineFromValues(&spec, values, 0), predict.NewBaselineFromValues(&spec, values, 0)
 		once.Losses([]float32{1, 0, 1}, []float32{3, 0, 1}, 0)
 		often.Losses([]float32{0, 1, 1, 1, 1}, nil, 1)
 		if a, b := once.Values(), often.Values(); !slices.Equal(a, b) {
@@ -309,7 +309,7 @@ func count(ids []uint64, shards int) []int {
 }
 
 func TestBatchesMakeNoDifference(t *testing.T) {
-	m := load(t, predicttest.Files(t, "m", 1))
+	m := load(t, predicttest.VersionFiles(t, "m", 1))
 	rapid.Check(t, func(t *rapid.T) {
 		rows := predicttest.Rows(rapid.IntRange(1, 60).Draw(t, "rows"), rapid.Uint64().Draw(t, "seed"))
 		defer rows.Release()
@@ -335,7 +335,7 @@ func TestBatchesMakeNoDifference(t *testing.T) {
 }
 
 func TestConcurrentScorers(t *testing.T) {
-	m := load(t, predicttest.Files(t, "m", 1))
+	m := load(t, predicttest.VersionFiles(t, "m", 1))
 	rows := predicttest.Rows(64, 21)
 	defer rows.Release()
 	want, err := m.NewScorer().Predict(nil, rows)
@@ -358,7 +358,7 @@ func TestConcurrentScorers(t *testing.T) {
 }
 
 func TestNoAllocationPerRow(t *testing.T) {
-	s := load(t, predicttest.Files(t, "m", 1)).NewScorer()
+	s := load(t, predicttest.VersionFiles(t, "m", 1)).NewScorer()
 	rows := predicttest.Rows(1000, 2)
 	defer rows.Release()
 	dst, err := s.Predict(nil, rows)
@@ -392,7 +392,7 @@ func FuzzDecodeRows(f *testing.F) {
 }
 
 func BenchmarkPredict(b *testing.B) {
-	s := load(b, predicttest.Files(b, "m", 1)).NewScorer()
+	s := load(b, predicttest.VersionFiles(b, "m", 1)).NewScorer()
 	for _, n := range []int{1, 256} {
 		rows := predicttest.Rows(n, 2)
 		var dst []float32
@@ -417,7 +417,7 @@ func TestParts(t *testing.T) {
 		t.Fatal(err)
 	}
 	done := 0
-	got, err := m.NewScorer().PredictParts(nil, rows, func(n int) error { done += n; return nil })
+	got, err := m.NewScorer().PredictInChunks(nil, rows, func(n int) error { done += n; return nil })
 	if err != nil || len(got) != len(want) || !(predict.MaxRelativeDiff(got, want) <= 1e-5) {
 		t.Errorf("%d predictions in parts, %d at once, %v apart: %v", len(got), len(want), predict.MaxRelativeDiff(got, want), err)
 	}
@@ -425,7 +425,7 @@ func TestParts(t *testing.T) {
 		t.Errorf("%d rows were done between parts", done)
 	}
 	stop := errors.New("stop")
-	if _, err := m.NewScorer().PredictParts(nil, rows, func(int) error { return stop }); !errors.Is(err, stop) {
+	if _, err := m.NewScorer().PredictInChunks(nil, rows, func(int) error { return stop }); !errors.Is(err, stop) {
 		t.Errorf("the request goes on after %v: %v", stop, err)
 	}
 }

@@ -14,10 +14,10 @@ import (
 // probeRows is the number of sample rows (probe rows) that a version stores together with its predictions for them.
 const probeRows = 16
 
-// FirstRows returns the encoded sample rows (probe rows) to store with a version. They are the first rows from begin
+// SampleProbeRows returns the encoded sample rows (probe rows) to store with a version. They are the first rows from begin
 // on that the topic still holds and the model can use, reduced to the columns of a request. They come from a partition
 // that has rows before cut. It returns nil if there are none.
-func FirstRows(ctx context.Context, stream source.Stream, m *model.Model, begin, cut tidemill.Cut) ([]byte, error) {
+func SampleProbeRows(ctx context.Context, stream source.Stream, m *model.Model, begin, cut tidemill.Cut) ([]byte, error) {
 	topic, err := source.OpenSpec(ctx, stream, &m.Spec.Stream)
 	if err != nil {
 		return nil, err
@@ -33,7 +33,7 @@ func FirstRows(ctx context.Context, stream source.Stream, m *model.Model, begin,
 			continue
 		}
 		// The rows may extend beyond the cut, so that a job whose first version has few rows still gets a full sample.
-		good, err := firstRows(ctx, topic, m, p, tidemill.Range{First: from[p], Next: info.Next[p]})
+		good, err := firstUsableRows(ctx, topic, m, p, tidemill.Range{First: from[p], Next: info.Next[p]})
 		if err != nil {
 			return nil, err
 		}
@@ -42,7 +42,7 @@ func FirstRows(ctx context.Context, stream source.Stream, m *model.Model, begin,
 		}
 		var extra []arrow.Field // columns that a request needs in addition to the features
 		if memory := m.Memory; memory.HasAggregates() {
-			extra = append(memory.Needs(), memory.TimeFields()...)
+			extra = append(memory.Needs(), memory.TimeSourceColumns()...)
 		}
 		needed := m.Plan.KeepNeededColumns(good, extra)
 		probes, err := EncodeRows(needed)
@@ -56,10 +56,10 @@ func FirstRows(ctx context.Context, stream source.Stream, m *model.Model, begin,
 // searchRows is the number of rows that are read at a time if the first batch has no usable row.
 const searchRows = 4096
 
-// firstRows returns the usable rows of the first batch that has any, in a range of partition p. Their windowed
+// firstUsableRows returns the usable rows of the first batch that has any, in a range of partition p. Their windowed
 // aggregates are computed as if no rows came before that batch. The result is nil if there are none; otherwise the
 // caller releases it.
-func firstRows(ctx context.Context, topic source.Topic, m *model.Model, p int, rng tidemill.Range) (arrow.RecordBatch, error) {
+func firstUsableRows(ctx context.Context, topic source.Topic, m *model.Model, p int, rng tidemill.Range) (arrow.RecordBatch, error) {
 	for _, size := range []int{probeRows, searchRows} {
 		for b, err := range source.Scan(ctx, topic, p, rng, size) {
 			if err != nil {

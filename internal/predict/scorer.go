@@ -47,13 +47,13 @@ func (s *Scorer) Model() *Model { return s.m }
 // are found by name; others are ignored. A missing column, or a row that the transforms
 // cannot use (a number that is not finite, text that is not UTF-8), is refused with tidemill.ErrInvalid.
 func (s *Scorer) Predict(dst []float32, rows arrow.RecordBatch) ([]float32, error) {
-	return s.PredictParts(dst, rows, nil)
+	return s.PredictInChunks(dst, rows, nil)
 }
 
-// PredictParts predicts rows without occupying a shared processor for long. It splits an expensive batch into parts,
+// PredictInChunks predicts rows without occupying a shared processor for long. It splits an expensive batch into parts,
 // and between two parts calls the function next with the number of rows just computed. It stops if next returns an
 // error.
-func (s *Scorer) PredictParts(dst []float32, rows arrow.RecordBatch, next func(done int) error) ([]float32, error) {
+func (s *Scorer) PredictInChunks(dst []float32, rows arrow.RecordBatch, next func(done int) error) ([]float32, error) {
 	if bad := s.m.compiled.Plan.Check(rows, false); bad != nil {
 		return dst, tidemill.Invalid("row %d, column %q: %s", "", bad[0].Row, bad[0].Column, bad[0].Reason)
 	}
@@ -80,7 +80,7 @@ func (s *Scorer) PredictParts(dst []float32, rows arrow.RecordBatch, next func(d
 
 // predict implements Predict for rows that are already validated.
 func (s *Scorer) predict(dst []float32, rows arrow.RecordBatch) ([]float32, error) {
-	if err := s.inputs(rows); err != nil {
+	if err := s.prepareEngineInputs(rows); err != nil {
 		return dst, err
 	}
 	at := len(dst)
@@ -100,7 +100,7 @@ func (s *Scorer) Losses(dst []float32, rows arrow.RecordBatch) ([]float32, error
 
 // Evaluate returns the results of Predict and of Losses in one pass. They are valid until the Scorer's next call.
 func (s *Scorer) Evaluate(rows arrow.RecordBatch) (predictions, losses []float32, err error) {
-	if err := s.inputs(rows); err != nil {
+	if err := s.prepareEngineInputs(rows); err != nil {
 		return nil, nil, err
 	}
 	if err := s.m.compiled.Plan.Labels(&s.in, rows); err != nil {
@@ -126,8 +126,8 @@ func (s *Scorer) LabelsAndWeights(rows arrow.RecordBatch) (labels, weights []flo
 	return slices.Clone(s.in.Labels[:rows.NumRows()]), slices.Clone(s.in.Weights), nil
 }
 
-// inputs converts rows to the engine's inputs and gathers the parameters that they need.
-func (s *Scorer) inputs(rows arrow.RecordBatch) error {
+// prepareEngineInputs converts rows to the engine's inputs and gathers the parameters that they need.
+func (s *Scorer) prepareEngineInputs(rows arrow.RecordBatch) error {
 	plan := s.m.compiled.Plan
 	if err := plan.Sparse(s.work, &s.in, rows, s.m.state); err != nil {
 		return err
@@ -137,7 +137,7 @@ func (s *Scorer) inputs(rows arrow.RecordBatch) error {
 	}
 	s.in.Start.Added = true
 	if !s.m.Spec().HasLabel() {
-		s.readCounted(rows)
+		s.readAlreadyLearnedColumn(rows)
 	}
 	s.derived = &s.in
 	if s.deriver != nil {
@@ -145,7 +145,7 @@ func (s *Scorer) inputs(rows arrow.RecordBatch) error {
 	}
 	s.lookups = engine.Lookups(s.lookups, &s.scratch, s.derived, s.m.compiled.Engine)
 	if s.live != nil {
-		s.gatherLive()
+		s.gatherLiveParameterRows()
 	}
 	for t, table := range s.m.tables {
 		ids := s.lookups[t].Unique

@@ -20,7 +20,7 @@ import (
 type Process struct {
 	name string
 	cmd  *exec.Cmd
-	out  *firstLine
+	out  *firstLineWriter
 	logs *tailBuffer
 	done chan struct{}
 	err  error // exit error; valid once done is closed
@@ -29,14 +29,14 @@ type Process struct {
 // Start starts the program at path. name identifies it in error messages. If logs is not nil, it receives a copy of the
 // standard error, whose end Logs also returns.
 func Start(name string, logs io.Writer, path string, args ...string) (*Process, error) {
-	return StartIn("", name, logs, path, args...)
+	return StartInDir("", name, logs, path, args...)
 }
 
-// StartIn is like Start, but runs the program in the working directory dir.
-func StartIn(dir, name string, logs io.Writer, path string, args ...string) (*Process, error) {
+// StartInDir is like Start, but runs the program in the working directory dir.
+func StartInDir(dir, name string, logs io.Writer, path string, args ...string) (*Process, error) {
 	p := &Process{
 		name: name, cmd: Command(path, args...), done: make(chan struct{}),
-		out: &firstLine{done: make(chan struct{})}, logs: &tailBuffer{limit: 1 << 18, copyTo: logs},
+		out: &firstLineWriter{done: make(chan struct{})}, logs: &tailBuffer{limit: 1 << 18, copyTo: logs},
 	}
 	p.cmd.Dir = dir
 	p.cmd.Stdout, p.cmd.Stderr = p.out, p.logs
@@ -128,15 +128,15 @@ func (p *Process) Logs() string { return p.Tail(1 << 20) }
 // Tail returns the last n lines of the process's standard error.
 func (p *Process) Tail(n int) string { return p.logs.lines(n) }
 
-// firstLine is a writer that keeps the first line.
-type firstLine struct {
+// firstLineWriter is a writer that keeps the first line.
+type firstLineWriter struct {
 	mu       sync.Mutex
 	buf      []byte
 	done     chan struct{} // closed once the first line is complete
 	complete bool
 }
 
-func (w *firstLine) Write(b []byte) (int, error) {
+func (w *firstLineWriter) Write(b []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.complete {
@@ -149,7 +149,7 @@ func (w *firstLine) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (w *firstLine) line() []byte {
+func (w *firstLineWriter) line() []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.buf

@@ -19,7 +19,7 @@ type Usage struct {
 func RunAndMeasure(ctx context.Context, path string, args ...string) ([]byte, Usage, error) {
 	// On Linux a child's peak memory is at least its parent's, so that is reset first.
 	debug.FreeOSMemory()
-	ResetPeak(os.Getpid())
+	ResetPeakMemory(os.Getpid())
 	began := time.Now()
 	out, state, err := run(ctx, path, args)
 	if err != nil {
@@ -29,5 +29,7 @@ func RunAndMeasure(ctx context.Context, path string, args ...string) ([]byte, Us
 	return out, Usage{Seconds: time.Since(began).Seconds(), CPUSeconds: cpu.Seconds(), PeakBytes: peakBytes(state)}, nil
 }
 
-// ResetPeak resets the recorded peak resident memory of the process with the given PID, if the system allows it.
-func ResetPeak(pid int) { _ = os.WriteFile("/proc/"+strconv.Itoa(pid)+"/clear_refs", []byte("5"), 0) }
+// ResetPeakMemory resets the recorded peak resident memory of the process with the given PID, if the system allows it.
+func ResetPeakMemory(pid int) {
+	_ = os.WriteFile("/proc/"+strconv.Itoa(pid)+"/clear_refs", []byte("5"), 0)
+}

@@ -104,10 +104,10 @@ func (c *Config) validate() error {
 
 // checkAndSetDefaults validates the topic and the limits, and fills in their defaults.
 func (c *Config) checkAndSetDefaults() error {
-	if err := source.CheckNameWithin("topic", c.Topic, source.MaxKafkaNameLength); err != nil {
+	if err := source.CheckNameWithMaxLength("topic", c.Topic, source.MaxKafkaNameLength); err != nil {
 		return err
 	}
-	if err := source.CheckPartitions(c.Topic, c.Partitions); err != nil {
+	if err := source.CheckPartitionCount(c.Topic, c.Partitions); err != nil {
 		return err
 	}
 	switch {

@@ -13,7 +13,7 @@ import (
 // An interrupted input that resumes after its topic has grown keeps its original partitions for every row. An input
 // that is begun later uses all partitions.
 func TestGoesOnAfterTheTopicGrew(t *testing.T) {
-	testrun.FewChecks(t, 25)
+	testrun.LimitPropertyChecks(t, 25)
 	rapid.Check(t, func(rt *rapid.T) {
 		s := mem.New(mem.Config{})
 		defer s.Close()

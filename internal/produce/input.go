@@ -28,12 +28,12 @@ type input struct {
 	hashed   bool   // true if the key prefix is derived from the content and the settings instead of an ID
 }
 
-// open opens the i-th input of cfg.
-func open(cfg *Config, i int) (*input, error) {
+// openInput opens the i-th input of cfg.
+func openInput(cfg *Config, i int) (*input, error) {
 	if cfg.Stdin != nil {
 		in := &input{name: "standard input", format: cfg.Read.Format, r: cfg.Stdin, pipe: true, close: func() error { return nil }, prefix: cfg.ID + "/0"}
 		if cfg.As != "" {
-			like, err := open(&Config{Files: []string{cfg.As}}, 0)
+			like, err := openInput(&Config{Files: []string{cfg.As}}, 0)
 			if err != nil {
 				return nil, err
 			}
@@ -113,8 +113,8 @@ func (in *input) setKeyPrefixAndSize(cfg *Config, i int, f *os.File) error {
 	return nil
 }
 
-// addSettings extends a content-based key prefix with the settings by which rows are numbered and partitioned.
-func (in *input) addSettings(cfg *Config, rs file.Rows) {
+// addSettingsToKeyPrefix extends a content-based key prefix with the settings by which rows are numbered and partitioned.
+func (in *input) addSettingsToKeyPrefix(cfg *Config, rs file.Rows) {
 	if !in.hashed {
 		return
 	}

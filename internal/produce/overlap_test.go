@@ -22,7 +22,7 @@ var numberedSchema = arrow.NewSchema([]arrow.Field{
 
 // Concurrent runs of one input with different batch sizes store every row once, in the order of the input.
 func TestRunsAtTheSameTime(t *testing.T) {
-	testrun.FewChecks(t, 25)
+	testrun.LimitPropertyChecks(t, 25)
 	rapid.Check(t, func(rt *rapid.T) {
 		s := mem.New(mem.Config{})
 		defer s.Close()

@@ -18,7 +18,7 @@ type partitioner struct {
 	shift int64 // partition of input row 0 if there is no key column
 }
 
-func newDealer(schema *arrow.Schema, partitions int, keyColumn string) (partitioner, error) {
+func newPartitioner(schema *arrow.Schema, partitions int, keyColumn string) (partitioner, error) {
 	d := partitioner{n: partitions, key: -1}
 	if keyColumn == "" {
 		return d, nil
@@ -50,10 +50,10 @@ func newDealer(schema *arrow.Schema, partitions int, keyColumn string) (partitio
 // themselves.
 type Partitioner struct{ d partitioner }
 
-// NewDealer returns a Partitioner that partitions by a column of schema. It fails if the column is missing or has an
+// NewPartitioner returns a Partitioner that partitions by a column of schema. It fails if the column is missing or has an
 // unsupported type.
-func NewDealer(schema *arrow.Schema, partitions int, keyColumn string) (Partitioner, error) {
-	d, err := newDealer(schema, partitions, keyColumn)
+func NewPartitioner(schema *arrow.Schema, partitions int, keyColumn string) (Partitioner, error) {
+	d, err := newPartitioner(schema, partitions, keyColumn)
 	return Partitioner{d}, err
 }
 
@@ -69,7 +69,7 @@ func (d partitioner) partitionRows(rec arrow.RecordBatch, first int64, from []in
 	byPart = make([][]int, d.n)
 	var hash func(i int) uint64
 	if d.key >= 0 {
-		hash = hasher(rec.Column(d.key))
+		hash = columnHasher(rec.Column(d.key))
 	}
 	for i := range int(rec.NumRows()) {
 		p := int((d.shift + first + int64(i)) % int64(d.n))
@@ -85,9 +85,9 @@ func (d partitioner) partitionRows(rec arrow.RecordBatch, first int64, from []in
 	return byPart, skipped
 }
 
-// hasher returns a function that hashes the value in a row of a. The hash does not depend on the type's width, so the
+// columnHasher returns a function that hashes the value in a row of a. The hash does not depend on the type's width, so the
 // integer 7 goes to the same partition from any file format. All nulls have the same hash.
-func hasher(a arrow.Array) func(i int) uint64 {
+func columnHasher(a arrow.Array) func(i int) uint64 {
 	var value func(i int) uint64
 	number := func(v uint64) uint64 {
 		var b [8]byte

@@ -63,11 +63,11 @@ const inferenceWait = 300 * time.Millisecond
 
 // appendInput appends the i-th input to the topic.
 func (r *runner) appendInput(ctx context.Context, i int) (err error) {
-	if r.in, err = open(&r.cfg, i); err != nil {
+	if r.in, err = openInput(&r.cfg, i); err != nil {
 		return err
 	}
 	defer r.in.close()
-	if err := r.lookUp(ctx); err != nil {
+	if err := r.openTopicIfExists(ctx); err != nil {
 		return err
 	}
 	opts := r.cfg.Read
@@ -88,7 +88,7 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 		return err
 	}
 	defer rs.Close()
-	for _, d := range slices.Concat(file.DetectionOf(rs).Warnings, r.zoneWarnings(rs)) {
+	for _, d := range slices.Concat(file.DetectionOf(rs).Warnings, r.timeZoneWarnings(rs)) {
 		if r.cfg.Warn != nil {
 			r.cfg.Warn(r.in.name, d)
 		}
@@ -96,8 +96,8 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 	if file.HasOnlyHeader(rs) {
 		return nil
 	}
-	r.in.addSettings(&r.cfg, rs)
-	if _, err := newDealer(rs.Schema(), 1, r.cfg.KeyColumn); err != nil { // validate the key column before the topic is created
+	r.in.addSettingsToKeyPrefix(&r.cfg, rs)
+	if _, err := newPartitioner(rs.Schema(), 1, r.cfg.KeyColumn); err != nil { // validate the key column before the topic is created
 		return err
 	}
 	// An existing topic's schema is changed only after the input has been checked against any earlier input with the
@@ -117,7 +117,7 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 	}
 	defer func() { r.knownRows = max(0, r.knownRows-r.seen) }()
 	schema := rs.Schema()
-	deal, err := newDealer(schema, len(r.from), r.cfg.KeyColumn)
+	deal, err := newPartitioner(schema, len(r.from), r.cfg.KeyColumn)
 	if err != nil {
 		return err
 	}
@@ -125,14 +125,14 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 		c, err := rs.Next(r.nextChunkRows())
 		if err == nil && c.Rows.Schema() != schema && !rows.Same(c.Rows.Schema(), schema) {
 			schema, prepared = c.Rows.Schema(), false
-			if deal, err = newDealer(schema, len(r.from), r.cfg.KeyColumn); err != nil {
+			if deal, err = newPartitioner(schema, len(r.from), r.cfg.KeyColumn); err != nil {
 				c.Rows.Release()
 				return err
 			}
 		}
 		if err == io.EOF {
-			r.progress(rs)
-			if err = r.checkLength(); err == nil && !prepared {
+			r.reportProgress(rs)
+			if err = r.checkInputNotShorter(); err == nil && !prepared {
 				err = r.ensureTopic(ctx, schema)
 			}
 			return err
@@ -140,8 +140,8 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 		if err != nil {
 			return err
 		}
-		if err = r.checkSums(c); err == nil {
-			err = r.sameKey(deal, c)
+		if err = r.verifyRowChecksums(c); err == nil {
+			err = r.checkSameKeyColumn(deal, c)
 		}
 		if err == nil && !prepared && slices.ContainsFunc(r.from, func(m progressMark) bool { return m.row < r.seen }) {
 			prepared, err = true, r.ensureTopic(ctx, schema)
@@ -153,12 +153,12 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 		if err != nil {
 			return err
 		}
-		r.progress(rs)
+		r.reportProgress(rs)
 	}
 }
 
-// lookUp opens the topic if it exists, and refreshes r.info.
-func (r *runner) lookUp(ctx context.Context) error {
+// openTopicIfExists opens the topic if it exists, and refreshes r.info.
+func (r *runner) openTopicIfExists(ctx context.Context) error {
 	if r.topic == nil {
 		t, err := callWithRetry(ctx, r, func(ctx context.Context) (source.Topic, error) { return r.stream.Open(ctx, r.cfg.Topic) })
 		if errors.Is(err, tidemill.ErrNotFound) {
@@ -169,14 +169,14 @@ func (r *runner) lookUp(ctx context.Context) error {
 		}
 		r.topic = t
 	}
-	return r.refreshInfo(ctx)
+	return r.refreshTopicInfo(ctx)
 }
 
-func (r *runner) refreshInfo(ctx context.Context) (err error) {
+func (r *runner) refreshTopicInfo(ctx context.Context) (err error) {
 	if r.info, err = callWithRetry(ctx, r, r.topic.Info); err != nil {
 		return err
 	}
-	if err := source.CheckExisting(r.cfg.Topic, r.info.Partitions, r.cfg.Partitions); err != nil {
+	if err := source.CheckSamePartitionCount(r.cfg.Topic, r.info.Partitions, r.cfg.Partitions); err != nil {
 		return err
 	}
 	for len(r.res.Next) < r.info.Partitions { // the topic may have gained partitions since the last refresh
@@ -195,7 +195,7 @@ func (r *runner) ensureTopic(ctx context.Context, schema *arrow.Schema) error {
 			return err
 		}
 		r.topic = t
-		if err := r.refreshInfo(ctx); err != nil {
+		if err := r.refreshTopicInfo(ctx); err != nil {
 			return err
 		}
 	}
@@ -210,7 +210,7 @@ func (r *runner) ensureTopic(ctx context.Context, schema *arrow.Schema) error {
 				f.Nullable = true
 				fields = append(fields, f)
 			case f.Name != r.cfg.KeyColumn && rows.CanWiden(fields[at[0]].Type, f.Type):
-				if err := r.checkWidening(ctx, f.Name); err != nil {
+				if err := r.checkIntsFitInFloats(ctx, f.Name); err != nil {
 					return err
 				}
 				fields[at[0]].Type, wider = f.Type, true
@@ -227,17 +227,17 @@ func (r *runner) ensureTopic(ctx context.Context, schema *arrow.Schema) error {
 		if err != nil && (try == tries || !errors.Is(err, tidemill.ErrInvalid) && !errors.Is(err, tidemill.ErrConflict)) {
 			return err
 		}
-		if err := r.refreshInfo(ctx); err != nil {
+		if err := r.refreshTopicInfo(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// resume finds how much of the input with the given key prefix each partition holds, and reports whether any holds
+// findStoredProgress finds how much of the input with the given key prefix each partition holds, and reports whether any holds
 // some. An input that was begun before the topic grew keeps its original number of partitions, because a row's
 // partition must not change between two runs. Inputs that are begun after the topic has grown have the partition count
 // in their keys.
-func (r *runner) resume(ctx context.Context, prefix string) (begun bool, err error) {
+func (r *runner) findStoredProgress(ctx context.Context, prefix string) (begun bool, err error) {
 	sizes := append(slices.Clone(r.info.Former), r.info.Partitions)
 	for i := len(sizes) - 1; i >= 0; i-- {
 		r.in.prefix = prefix
@@ -276,8 +276,8 @@ func (r *runner) lastMark(ctx context.Context, p int) (progressMark, error) {
 	if err != nil || key == "" {
 		return progressMark{}, err
 	}
-	_, n, err := source.ParseKey(key)
-	return r.markOf(n), err
+	_, n, err := source.SplitAppendKey(key)
+	return r.decodeProgressMark(n), err
 }
 
 // nextChunkRows returns the number of rows to read for the next appends.
@@ -322,8 +322,8 @@ func callWithRetry[T any](ctx context.Context, r *runner, f func(context.Context
 	})
 }
 
-// pace waits until Config.Rate allows n more rows.
-func (r *runner) pace(ctx context.Context, n int64) error {
+// waitForRateLimit waits until Config.Rate allows n more rows.
+func (r *runner) waitForRateLimit(ctx context.Context, n int64) error {
 	if r.cfg.Rate <= 0 {
 		return ctx.Err()
 	}
@@ -373,8 +373,8 @@ func (r *runner) writeDeadLetter(b file.BadRow) error {
 	return nil
 }
 
-// progress reports how far the run has got with the rows rs of the current input.
-func (r *runner) progress(rs file.Rows) {
+// reportProgress reports how far the run has got with the rows rs of the current input.
+func (r *runner) reportProgress(rs file.Rows) {
 	if r.cfg.Progress == nil {
 		return
 	}
@@ -390,9 +390,9 @@ func (r *runner) progress(rs file.Rows) {
 	r.cfg.Progress(p)
 }
 
-// zoneWarnings returns a warning for each column of a text file whose times have an offset from UTC while the topic's
+// timeZoneWarnings returns a warning for each column of a text file whose times have an offset from UTC while the topic's
 // have none, or the reverse. A topic does not know the zone, so it cannot convert them.
-func (r *runner) zoneWarnings(rs file.Rows) (all []string) {
+func (r *runner) timeZoneWarnings(rs file.Rows) (all []string) {
 	if r.topic == nil {
 		return nil
 	}

@@ -201,7 +201,7 @@ func (t failingTopic) Append(ctx context.Context, p int, rows arrow.RecordBatch,
 
 // TestInterrupted stops runs at random points and resumes them with other batch sizes, until one completes.
 func TestInterrupted(t *testing.T) {
-	testrun.FewChecks(t, 25)
+	testrun.LimitPropertyChecks(t, 25)
 	path := write(t, "a.csv", numbered(300))
 	rapid.Check(t, func(rt *rapid.T) {
 		s := mem.New(mem.Config{})

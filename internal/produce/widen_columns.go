@@ -13,9 +13,9 @@ import (
 // widenSampleRows is the number of topic rows that are checked before an integer column is widened to floats.
 const widenSampleRows = 20_000
 
-// checkWidening returns an error if an integer column holds values beyond 2⁵³, such as ids, which would lose digits as
+// checkIntsFitInFloats returns an error if an integer column holds values beyond 2⁵³, such as ids, which would lose digits as
 // floats.
-func (r *runner) checkWidening(ctx context.Context, column string) error {
+func (r *runner) checkIntsFitInFloats(ctx context.Context, column string) error {
 	var lost int64
 	err := source.Sample(ctx, r.topic, r.info, widenSampleRows, func(_ int, rec arrow.RecordBatch) {
 		at := rec.Schema().FieldIndices(column)

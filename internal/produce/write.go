@@ -37,8 +37,8 @@ func nextWriteTime() int64 {
 	}
 }
 
-// writer appends the rows of one chunk, with one goroutine per partition.
-type writer struct {
+// chunkWriter appends the rows of one chunk, with one goroutine per partition.
+type chunkWriter struct {
 	r       *runner
 	c       file.Chunk
 	batch   int     // maximum number of rows in one append
@@ -63,10 +63,10 @@ func (r *runner) appendMissingRows(ctx context.Context, deal partitioner, c file
 	if n == 0 {
 		return ctx.Err()
 	}
-	if err := r.pace(ctx, n); err != nil {
+	if err := r.waitForRateLimit(ctx, n); err != nil {
 		return err
 	}
-	w := &writer{r: r, c: c, batch: r.cfg.BatchRows}
+	w := &chunkWriter{r: r, c: c, batch: r.cfg.BatchRows}
 	if r.cfg.Waiting != nil {
 		var once sync.Once
 		w.waiting = func() { once.Do(r.cfg.Waiting) }
@@ -97,7 +97,7 @@ func numberRows(byPart [][]int, n int64) []int32 {
 
 // run appends the rows byPart[p] to each partition p. After an error it lets the appends in flight finish, so that the
 // Result counts them.
-func (w *writer) run(ctx context.Context, byPart [][]int) error {
+func (w *chunkWriter) run(ctx context.Context, byPart [][]int) error {
 	longest := 0
 	for _, idx := range byPart {
 		longest = max(longest, len(idx))
@@ -114,7 +114,7 @@ func (w *writer) run(ctx context.Context, byPart [][]int) error {
 		g.Go(func() error {
 			for len(idx) > 0 && !w.failed.Load() {
 				n := min(len(idx), w.batch)
-				if err := w.append(ctx, p, idx[:n]); err != nil {
+				if err := w.appendInPieces(ctx, p, idx[:n]); err != nil {
 					w.failed.Store(true)
 					return err
 				}
@@ -126,8 +126,8 @@ func (w *writer) run(ctx context.Context, byPart [][]int) error {
 	return g.Wait()
 }
 
-// append adds the rows idx of the chunk to partition p, in pieces of at most Config.BatchBytes.
-func (w *writer) append(ctx context.Context, p int, idx []int) error {
+// appendInPieces adds the rows idx of the chunk to partition p, in pieces of at most Config.BatchBytes.
+func (w *chunkWriter) appendInPieces(ctx context.Context, p int, idx []int) error {
 	r := w.r
 	part, err := rows.Take(w.c.Rows, idx, r.cfg.Read.Mem)
 	if err != nil {
@@ -143,9 +143,9 @@ func (w *writer) append(ctx context.Context, p int, idx []int) error {
 	for _, piece := range pieces {
 		n := piece.NumRows()
 		if r.events {
-			err = w.send(ctx, p, piece, idx[:n], "")
+			err = w.appendAndCount(ctx, p, piece, idx[:n], "")
 		} else {
-			err = w.sendOnce(ctx, p, piece, idx[:n])
+			err = w.appendIdempotently(ctx, p, piece, idx[:n])
 		}
 		if err != nil {
 			return err
@@ -155,9 +155,9 @@ func (w *writer) append(ctx context.Context, p int, idx []int) error {
 	return nil
 }
 
-// sendOnce appends piece, the rows idx of the chunk, to partition p under a key. It skips the rows that another run of
+// appendIdempotently appends piece, the rows idx of the chunk, to partition p under a key. It skips the rows that another run of
 // the same input has added meanwhile.
-func (w *writer) sendOnce(ctx context.Context, p int, piece arrow.RecordBatch, idx []int) error {
+func (w *chunkWriter) appendIdempotently(ctx context.Context, p int, piece arrow.RecordBatch, idx []int) error {
 	r, first := w.r, w.c.First
 	// The key's number is the mark after the piece's last row. The key also names the last known key as its
 	// predecessor, so that a run with different batch boundaries cannot add a row again.
@@ -174,7 +174,7 @@ func (w *writer) sendOnce(ctx context.Context, p int, piece arrow.RecordBatch, i
 		}
 		key.After = at.number
 		rest := piece.NewSlice(int64(there), int64(len(idx)))
-		err := w.send(ctx, p, rest, idx[there:], key.String())
+		err := w.appendAndCount(ctx, p, rest, idx[there:], key.String())
 		rest.Release()
 		if err == nil {
 			w.advanceMark(p, end, there)
@@ -195,7 +195,7 @@ func (w *writer) sendOnce(ctx context.Context, p int, piece arrow.RecordBatch, i
 }
 
 // advanceMark records that partition p holds the input up to m, and counts the rows that were skipped.
-func (w *writer) advanceMark(p int, m progressMark, skipped int) {
+func (w *chunkWriter) advanceMark(p int, m progressMark, skipped int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.r.at[p] = m
@@ -204,15 +204,15 @@ func (w *writer) advanceMark(p int, m progressMark, skipped int) {
 
 // noteConcurrentAppend records that a concurrent run has already appended the input to partition p, up to the mark m. It fails if
 // that run's rows differ from this one's.
-func (w *writer) noteConcurrentAppend(p int, m progressMark) error {
+func (w *chunkWriter) noteConcurrentAppend(p int, m progressMark) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.r.at[p], w.r.from[p] = m, m
-	return w.r.checkSums(w.c)
+	return w.r.verifyRowChecksums(w.c)
 }
 
-// send appends rec, the rows idx of the chunk, to partition p and counts them in the Result.
-func (w *writer) send(ctx context.Context, p int, rec arrow.RecordBatch, idx []int, key string) error {
+// appendAndCount appends rec, the rows idx of the chunk, to partition p and counts them in the Result.
+func (w *chunkWriter) appendAndCount(ctx context.Context, p int, rec arrow.RecordBatch, idx []int, key string) error {
 	write := source.Write{Time: w.time, Of: w.of}
 	if w.of > 0 {
 		write.Index = make([]int32, len(idx))
@@ -221,7 +221,7 @@ func (w *writer) send(ctx context.Context, p int, rec arrow.RecordBatch, idx []i
 		}
 	}
 	got, err := callWithTimeout(ctx, w.r.cfg.Timeout, w.waiting, func(ctx context.Context) (tidemill.Range, error) {
-		return source.AppendWrite(ctx, w.r.topic, p, rec, key, write)
+		return source.AppendWithWriteHeader(ctx, w.r.topic, p, rec, key, write)
 	})
 	if err != nil {
 		return err

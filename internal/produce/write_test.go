@@ -68,7 +68,7 @@ func inWriteOrder(t *testing.T, s source.Stream) ([]int64, error) {
 
 // Successive runs of every kind fill one topic. Sorting its rows by their stamps gives the order of the input.
 func TestStampsRestoreOrder(t *testing.T) {
-	testrun.FewChecks(t, 50)
+	testrun.LimitPropertyChecks(t, 50)
 	rapid.Check(t, func(rt *rapid.T) {
 		s := mem.New(mem.Config{})
 		defer s.Close()

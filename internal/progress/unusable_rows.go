@@ -8,9 +8,9 @@ import (
 	"github.com/tidemill/tidemill/internal/numtext"
 )
 
-// NoUsableRow returns a message that explains why a job has not trained on any row. counts holds the number of skipped
+// ExplainNoUsableRows returns a message that explains why a job has not trained on any row. counts holds the number of skipped
 // rows by cause.
-func NoUsableRow(s *tidemill.Spec, counts map[string]int64) string {
+func ExplainNoUsableRows(s *tidemill.Spec, counts map[string]int64) string {
 	var parts []string
 	add := func(n int64, why string) {
 		if n > 0 {

@@ -40,15 +40,15 @@ func Fill(m proto.Message, v any, without ...string) error {
 	for _, name := range without {
 		delete(o, name)
 	}
-	return fillFrom(m.ProtoReflect(), o)
+	return fillMessageFromJSON(m.ProtoReflect(), o)
 }
 
-func fillFrom(m protoreflect.Message, o any) error {
-	if f := itemsField(m); f != nil {
+func fillMessageFromJSON(m protoreflect.Message, o any) error {
+	if f := jsonArrayField(m); f != nil {
 		return fillField(m, f, o)
 	}
 	if choice := m.Descriptor().Oneofs().ByName("any"); choice != nil {
-		return fillAny(m, choice.Fields(), o)
+		return fillFirstMatchingField(m, choice.Fields(), o)
 	}
 	fields, ok := o.(map[string]any)
 	if !ok {
@@ -66,8 +66,8 @@ func fillFrom(m protoreflect.Message, o any) error {
 	return nil
 }
 
-// fillAny stores v in the first of the fields that can hold it. It sets no field if v is null.
-func fillAny(m protoreflect.Message, fields protoreflect.FieldDescriptors, v any) error {
+// fillFirstMatchingField stores v in the first of the fields that can hold it. It sets no field if v is null.
+func fillFirstMatchingField(m protoreflect.Message, fields protoreflect.FieldDescriptors, v any) error {
 	if v == nil {
 		return nil
 	}
@@ -80,8 +80,8 @@ func fillAny(m protoreflect.Message, fields protoreflect.FieldDescriptors, v any
 	return fmt.Errorf("cannot convert %v to a %s: %w", v, m.Descriptor().Name(), tidemill.ErrCorrupt)
 }
 
-// itemsField returns the only field of a message that corresponds to a JSON array, and nil for other messages.
-func itemsField(m protoreflect.Message) protoreflect.FieldDescriptor {
+// jsonArrayField returns the only field of a message that corresponds to a JSON array, and nil for other messages.
+func jsonArrayField(m protoreflect.Message) protoreflect.FieldDescriptor {
 	if fields := m.Descriptor().Fields(); fields.Len() == 1 {
 		return fields.ByName("items")
 	}
@@ -104,7 +104,7 @@ func fillField(m protoreflect.Message, f protoreflect.FieldDescriptor, v any) er
 	case f.IsList() && isList && f.Message() != nil:
 		to := m.Mutable(f).List()
 		for _, x := range several {
-			if err := fillFrom(to.AppendMutable().Message(), x); err != nil {
+			if err := fillMessageFromJSON(to.AppendMutable().Message(), x); err != nil {
 				return err
 			}
 		}
@@ -120,7 +120,7 @@ func fillField(m protoreflect.Message, f protoreflect.FieldDescriptor, v any) er
 	case f.IsMap() || f.IsList():
 		return fmt.Errorf("cannot convert %v to a list or map: %w", v, tidemill.ErrCorrupt)
 	case f.Message() != nil:
-		return fillFrom(m.Mutable(f).Message(), v)
+		return fillMessageFromJSON(m.Mutable(f).Message(), v)
 	default:
 		value, err := scalarFromJSON(f, v)
 		if err != nil {
@@ -185,7 +185,7 @@ func CopyFromMessage(m proto.Message, v any, without ...string) error {
 // messageFieldToJSON converts the message in a field to its JSON representation, which may be an array or a scalar.
 func messageFieldToJSON(m protoreflect.Message) any {
 	o := messageToJSON(m)
-	if itemsField(m) != nil {
+	if jsonArrayField(m) != nil {
 		items, _ := o["items"].([]any)
 		return append([]any{}, items...) // an empty array is not null
 	}

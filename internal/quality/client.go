@@ -46,8 +46,8 @@ func (c *client) Judged(ctx context.Context, model string, versionsAfter, change
 }
 
 // Learned implements Service.
-func (c *client) Learned(ctx context.Context, job string) (progress.Curve, error) {
-	curve := progress.Curve{Windows: []progress.LossWindow{}}
+func (c *client) Learned(ctx context.Context, job string) (progress.LearningCurve, error) {
+	curve := progress.LearningCurve{Windows: []progress.LossWindow{}}
 	m, err := c.typed.Learned(ctx, &historypb.JobRequest{Job: job})
 	if rpc.Unimplemented(err) {
 		err = c.sendLegacyCommand(ctx, job, VerbLearned, nil, &curve)

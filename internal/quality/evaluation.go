@@ -8,6 +8,6 @@ type Evaluation struct {
 	Label   Label `json:"label"`
 	evalmetrics.Result
 	Curve       evalmetrics.ThresholdCurve `json:"curve,omitempty"` // nil unless the label is binary and both classes occur
-	Diagnostics evalmetrics.Diagnostics    `json:"diagnostics"`
+	Diagnostics evalmetrics.ChartData      `json:"diagnostics"`
 	Notes       []string                   `json:"notes,omitempty"`
 }

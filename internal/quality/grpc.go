@@ -18,7 +18,7 @@ type Service interface {
 	// and champion record number. If both numbers are 0, it returns the whole history.
 	Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*GateRecords, error)
 	// Learned returns a job's progressive validation curve.
-	Learned(ctx context.Context, job string) (progress.Curve, error)
+	Learned(ctx context.Context, job string) (progress.LearningCurve, error)
 	// Matters measures the importance of a recent version's columns. It returns tidemill.ErrNotFound if no version has
 	// enough unseen rows.
 	Matters(ctx context.Context, model string) (*ColumnImportance, error)

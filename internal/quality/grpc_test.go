@@ -54,7 +54,7 @@ func fill(v reflect.Value, n *int) {
 // Judged method also echoes its arguments.
 type fixed struct {
 	History    GateRecords
-	Curve      progress.Curve
+	Curve      progress.LearningCurve
 	Importance ColumnImportance
 	Evaluation Evaluation
 	Contenders []wire.Contender
@@ -66,7 +66,7 @@ func (f *fixed) Judged(_ context.Context, model string, versionsAfter, changesAf
 	return &j, nil
 }
 
-func (f *fixed) Learned(context.Context, string) (progress.Curve, error) { return f.Curve, nil }
+func (f *fixed) Learned(context.Context, string) (progress.LearningCurve, error) { return f.Curve, nil }
 func (f *fixed) Matters(context.Context, string) (*ColumnImportance, error) {
 	return &f.Importance, nil
 }

@@ -13,7 +13,7 @@ import (
 // and nodes need them.
 const (
 	VerbJudged  = "judged"  // takes the arguments model, versions_after and changes_after; the reply has type Judged
-	VerbLearned = "learned" // returns a job's progress.Curve
+	VerbLearned = "learned" // returns a job's progress.LearningCurve
 	VerbMatters = "matters" // takes the argument model; the reply has type Matters
 	VerbRivals  = "rivals"  // takes the argument model; the reply is a list of wire.Contender
 )
@@ -28,24 +28,24 @@ const (
 // Model is a model's history and its current state.
 type Model struct {
 	GateRecords
-	Learned progress.Curve `json:"learned"`
-	Now     Now            `json:"now"`
+	Learned progress.LearningCurve `json:"learned"`
+	Now     Now                    `json:"now"`
 }
 
 // Now is a model's current state.
 type Now struct {
-	At       int64   `json:"at_ms"` // Unix milliseconds
-	Examples int64   `json:"examples"`
-	Behind   int64   `json:"behind"`         // number of rows that are waiting to be trained on
-	Live     *Losses `json:"live,omitempty"` // losses of the champion on the newest rows
-	Drift    []Drift `json:"drift,omitempty"`
+	At       int64        `json:"at_ms"` // Unix milliseconds
+	Examples int64        `json:"examples"`
+	Behind   int64        `json:"behind"`         // number of rows that are waiting to be trained on
+	Live     *Losses      `json:"live,omitempty"` // losses of the champion on the newest rows
+	Drift    []DriftAlarm `json:"drift,omitempty"`
 
 	Served *tidemill.ServedLoss   `json:"served,omitempty"` // mean loss of the served predictions, and that of the constant baseline
 	Alerts *progress.AlertSummary `json:"alerts,omitempty"` // set for a job without a label
 }
 
-// Drift is an alarm about a column whose recent values differ from earlier ones. An empty Column means that the loss has risen.
-type Drift struct {
+// DriftAlarm is an alarm about a column whose recent values differ from earlier ones. An empty Column means that the loss has risen.
+type DriftAlarm struct {
 	Column string `json:"column"`
 	What   string `json:"what"`
 }
@@ -128,15 +128,15 @@ func FetchGateRecords(ctx context.Context, s Service, model string, known *GateR
 		return nil, err
 	}
 	if known != nil && len(now.Versions) > 0 { // the answer always includes the newest version, unless the model was deleted
-		now.prepend(known)
+		now.prependOlderEntries(known)
 	}
 	return now, nil
 }
 
 const refetchedVersions = 10
 
-// prepend merges the entries of a previously fetched history into j, which holds the newer entries.
-func (j *GateRecords) prepend(known *GateRecords) {
+// prependOlderEntries merges the entries of a previously fetched history into j, which holds the newer entries.
+func (j *GateRecords) prependOlderEntries(known *GateRecords) {
 	j.Versions = mergeSorted(known.Versions, j.Versions, MostVersions, func(v Version) int64 { return v.Number })
 	j.Changes = mergeSorted(known.Changes, j.Changes, MostChanges, func(c ChampionChange) int64 { return c.Seq })
 	j.Served = mergeSorted(known.Served, j.Served, MostServed, func(s ChampionLosses) int64 { return s.At })
@@ -159,11 +159,11 @@ func mergeSorted[T any](was, now []T, limit int, key func(T) int64) []T {
 	return out[max(0, len(out)-limit):]
 }
 
-// AskLearned fetches a job's progressive validation curve. The curve is empty if the job is gone, or if the node is too old to report it.
-func AskLearned(ctx context.Context, s Service, job string) (progress.Curve, error) {
+// FetchLearningCurve fetches a job's progressive validation curve. The curve is empty if the job is gone, or if the node is too old to report it.
+func FetchLearningCurve(ctx context.Context, s Service, job string) (progress.LearningCurve, error) {
 	c, err := s.Learned(ctx, job)
 	if errors.Is(err, tidemill.ErrNotFound) {
-		return progress.Curve{}, nil
+		return progress.LearningCurve{}, nil
 	}
 	return c, err
 }

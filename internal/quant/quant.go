@@ -36,8 +36,8 @@ func Parse(name string) (f Format, ok bool) {
 	return Float32, false
 }
 
-// Names lists the names of all formats.
-func Names() []string { return names[:] }
+// FormatNames lists the names of all formats.
+func FormatNames() []string { return names[:] }
 
 // Words returns the number of 32-bit words that n packed weights occupy.
 func (f Format) Words(n int) int {
@@ -223,7 +223,7 @@ func (f Format) Unpack(w, src []float32) {
 		}
 	case Float16:
 		for i := range w {
-			w[i] = fromHalf(math.Float32bits(src[i/2]) >> (i % 2 * 16) & 0xffff)
+			w[i] = fromFloat16Bits(math.Float32bits(src[i/2]) >> (i % 2 * 16) & 0xffff)
 		}
 	case Int8:
 		scale := src[0]
@@ -249,7 +249,7 @@ func float16Bits(x float32) uint32 {
 	return s | uint32(math.Abs(float64(x))*0x1p24)
 }
 
-func fromHalf(h uint32) float32 {
+func fromFloat16Bits(h uint32) float32 {
 	s, m := h&0x8000<<16, h&0x7fff
 	switch {
 	case m >= 0x7c00:

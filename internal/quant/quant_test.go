@@ -141,7 +141,7 @@ func TestNaN(t *testing.T) {
 }
 
 func TestNames(t *testing.T) {
-	for i, name := range Names() {
+	for i, name := range FormatNames() {
 		if f, ok := Parse(name); !ok || f != Format(i) {
 			t.Errorf("%s is %d, %v", name, f, ok)
 		}

@@ -13,11 +13,11 @@ import (
 	"strings"
 )
 
-// Free returns the number of bytes of memory still available to this process. It returns false if the system does not
+// AvailableBytes returns the number of bytes of memory still available to this process. It returns false if the system does not
 // report it.
-func Free() (int64, bool) { return freeOnLinux(os.DirFS("/")) }
+func AvailableBytes() (int64, bool) { return freeOnLinux(os.DirFS("/")) }
 
-// freeOnLinux implements Free for Linux. It reads /proc/meminfo and the limits of the process's cgroup and its ancestors.
+// freeOnLinux implements AvailableBytes for Linux. It reads /proc/meminfo and the limits of the process's cgroup and its ancestors.
 func freeOnLinux(root fs.FS) (int64, bool) {
 	machine := readKeyValueFile(root, "proc/meminfo")
 	available, known := machine["MemAvailable:"]
@@ -92,14 +92,14 @@ func Enough(need int64, free func() (int64, bool)) (left int64, enough bool) {
 	return left, !known || need <= left
 }
 
-// ForHeap returns by how many bytes the live heap of this process can grow, taking GOMEMLIMIT into account. It returns
+// AvailableForHeap returns by how many bytes the live heap of this process can grow, taking GOMEMLIMIT into account. It returns
 // false if no limit is known.
-func ForHeap() (int64, bool) {
+func AvailableForHeap() (int64, bool) {
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/free:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
 	metrics.Read(samples)
 	live, idle, limit := int64(samples[0].Value.Uint64()), int64(samples[1].Value.Uint64()), int64(samples[2].Value.Uint64())
 	room := max(0, limit-live)
-	if free, known := Free(); known {
+	if free, known := AvailableBytes(); known {
 		return min(room, free+idle), true
 	}
 	return room, limit < math.MaxInt64

@@ -28,7 +28,7 @@ func TestFree(t *testing.T) {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
 	}
-	if n, known := Free(); runtime.GOOS == "linux" && (!known || n <= 0) {
+	if n, known := AvailableBytes(); runtime.GOOS == "linux" && (!known || n <= 0) {
 		t.Errorf("here: %d, %v", n, known)
 	}
 }

@@ -96,7 +96,7 @@ func notRebuildablef(format string, args ...any) error {
 // Run rebuilds a version and compares it with the stored one. A version that differs or cannot be rebuilt is reported
 // in the Result, not as an error. Run returns tidemill.ErrNotFound if the version does not exist.
 func Run(ctx context.Context, cfg Config) (*Result, error) {
-	v, err := registry.ReadVersionRecord(ctx, cfg.Store, cfg.Model, cfg.Version)
+	v, err := registry.ReadVersionMetadata(ctx, cfg.Store, cfg.Model, cfg.Version)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func (r *Result) rebuildVersion(ctx context.Context, cfg *Config, v tidemill.Ver
 	if _, err := model.CompileFromStore(ctx, cfg.Store, &last.Spec, schema, engine.Options{Profile: last.Profile}); err != nil {
 		return err
 	}
-	path, err := findPath(ctx, cfg.Store, last, cfg.Since)
+	path, err := findSnapshotRange(ctx, cfg.Store, last, cfg.Since)
 	if err != nil {
 		return err
 	}
@@ -139,10 +139,10 @@ func (r *Result) rebuildVersion(ctx context.Context, cfg *Config, v tidemill.Ver
 	if path.base != nil {
 		r.Since = path.base.Number
 	}
-	if err := checkStream(ctx, cfg.Source, path); err != nil {
+	if err := checkRowsRetained(ctx, cfg.Source, path); err != nil {
 		return err
 	}
-	if err := path.readOrder(ctx, cfg.Store); err != nil {
+	if err := path.loadRowOrder(ctx, cfg.Store); err != nil {
 		return err
 	}
 	r.Rounds, r.Rows = path.countRoundsAndRows()
@@ -164,7 +164,7 @@ func (r *Result) rebuildVersion(ctx context.Context, cfg *Config, v tidemill.Ver
 
 // sourceManifest returns the manifest of the snapshot from which a version was made.
 func sourceManifest(ctx context.Context, b *blob.Bucket, v tidemill.Version) (*snapshot.Manifest, error) {
-	m, err := manifest(ctx, b, v.Job, v.Snapshot, v.Lineage)
+	m, err := readLineageManifest(ctx, b, v.Job, v.Snapshot, v.Lineage)
 	if err != nil {
 		return nil, err
 	}
@@ -177,8 +177,8 @@ func sourceManifest(ctx context.Context, b *blob.Bucket, v tidemill.Version) (*s
 	return m, nil
 }
 
-// manifest reads manifest n of a job, and checks that it belongs to the given lineage.
-func manifest(ctx context.Context, b *blob.Bucket, job string, n int64, lineage string) (*snapshot.Manifest, error) {
+// readLineageManifest reads manifest n of a job, and checks that it belongs to the given lineage.
+func readLineageManifest(ctx context.Context, b *blob.Bucket, job string, n int64, lineage string) (*snapshot.Manifest, error) {
 	chain, err := snapshot.ManifestChain(b, job)
 	if err != nil {
 		return nil, err
@@ -202,14 +202,14 @@ func manifest(ctx context.Context, b *blob.Bucket, job string, n int64, lineage 
 type snapshotRange struct {
 	base      *snapshot.Manifest
 	manifests []*snapshot.Manifest
-	order     *order.Queue // recorded order of the rows to replay; nil if the job has no lanes
+	order     *order.SpanQueue // recorded order of the rows to replay; nil if the job has no lanes
 }
 
 func (p *snapshotRange) last() *snapshot.Manifest { return p.manifests[len(p.manifests)-1] }
 
-// findPath follows parent links from the version's snapshot back to snapshot number since, or to the nearest complete
+// findSnapshotRange follows parent links from the version's snapshot back to snapshot number since, or to the nearest complete
 // snapshot.
-func findPath(ctx context.Context, b *blob.Bucket, last *snapshot.Manifest, since int64) (*snapshotRange, error) {
+func findSnapshotRange(ctx context.Context, b *blob.Bucket, last *snapshot.Manifest, since int64) (*snapshotRange, error) {
 	if since >= last.Number {
 		return nil, notRebuildablef("snapshot %d does not lie before the version's, %d", since, last.Number)
 	}
@@ -228,7 +228,7 @@ func findPath(ctx context.Context, b *blob.Bucket, last *snapshot.Manifest, sinc
 			}
 			return p, nil
 		}
-		parent, err := manifest(ctx, b, last.Job, m.Parent, last.Lineage)
+		parent, err := readLineageManifest(ctx, b, last.Job, m.Parent, last.Lineage)
 		if err != nil {
 			return nil, err
 		}
@@ -237,7 +237,7 @@ func findPath(ctx context.Context, b *blob.Bucket, last *snapshot.Manifest, sinc
 		case since > parent.Number:
 			return nil, notRebuildablef("snapshot %d is not an ancestor of the version", since)
 		case since == parent.Number || since == Nearest || converted:
-			ok, missing, err := isComplete(ctx, b, parent)
+			ok, missing, err := hasAllBlobs(ctx, b, parent)
 			if err != nil {
 				return nil, err
 			}
@@ -253,10 +253,10 @@ func findPath(ctx context.Context, b *blob.Bucket, last *snapshot.Manifest, sinc
 	}
 }
 
-// isComplete reports whether all blobs of a snapshot exist, and otherwise names a missing one. Their contents are
+// hasAllBlobs reports whether all blobs of a snapshot exist, and otherwise names a missing one. Their contents are
 // verified later, when they are read.
-func isComplete(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (ok bool, missing string, err error) {
-	if err := snapshot.CheckKept(ctx, b, m.Job, m.Number); errors.Is(err, tidemill.ErrNotFound) {
+func hasAllBlobs(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (ok bool, missing string, err error) {
+	if err := snapshot.CheckNotGarbageCollected(ctx, b, m.Job, m.Number); errors.Is(err, tidemill.ErrNotFound) {
 		return false, "its state", nil
 	} else if err != nil {
 		return false, "", err
@@ -275,8 +275,8 @@ func isComplete(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (ok b
 	return true, "", nil
 }
 
-// checkStream verifies that the topics still hold all rows to be replayed.
-func checkStream(ctx context.Context, s source.Stream, p *snapshotRange) error {
+// checkRowsRetained verifies that the topics still hold all rows to be replayed.
+func checkRowsRetained(ctx context.Context, s source.Stream, p *snapshotRange) error {
 	last := p.last()
 	from, err := p.readOffsets()
 	if err != nil {
@@ -315,7 +315,7 @@ func checkStream(ctx context.Context, s source.Stream, p *snapshotRange) error {
 }
 
 func topicInfo(ctx context.Context, s source.Stream, spec *tidemill.StreamSpec, name string) (source.Info, error) {
-	topic, err := source.OpenLog(ctx, s, spec, name)
+	topic, err := source.OpenJobTopic(ctx, s, spec, name)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return source.Info{}, notRebuildablef("topic %q does not exist any more", name)
 	}
@@ -417,7 +417,7 @@ func copySnapshot(ctx context.Context, cfg *Config, m *snapshot.Manifest) error 
 			return err
 		}
 	}
-	if err := snapshot.Verify(ctx, cfg.Scratch, m); errors.Is(err, tidemill.ErrCorrupt) {
+	if err := snapshot.VerifyDigest(ctx, cfg.Scratch, m); errors.Is(err, tidemill.ErrCorrupt) {
 		return notRebuildablef("snapshot %d is damaged, start from an earlier one: %v", m.Number, err)
 	} else if err != nil {
 		return err
@@ -443,7 +443,7 @@ func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, m
 	if err != nil {
 		return err
 	}
-	files, err := snapshot.Export(ctx, cfg.Scratch, made)
+	files, err := snapshot.ExportVersion(ctx, cfg.Scratch, made)
 	if err != nil {
 		return err
 	}
@@ -457,7 +457,7 @@ func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, m
 	if err := snapshot.WriteVersion(ctx, cfg.Scratch, files); err != nil {
 		return err
 	}
-	want, err := wholeBlobs(ctx, cfg, stored)
+	want, err := fullVersionBlobs(ctx, cfg, stored)
 	if err != nil {
 		return err
 	}
@@ -496,9 +496,9 @@ func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, m
 	return nil
 }
 
-// wholeBlobs returns the files of a stored version. If the version was stored as differences from earlier versions, it
+// fullVersionBlobs returns the files of a stored version. If the version was stored as differences from earlier versions, it
 // returns the files of the equivalent full version, because the differences depend on those versions.
-func wholeBlobs(ctx context.Context, cfg *Config, stored *snapshot.VersionFiles) ([]snapshot.Blob, error) {
+func fullVersionBlobs(ctx context.Context, cfg *Config, stored *snapshot.VersionFiles) ([]snapshot.Blob, error) {
 	m, err := snapshot.ReadVersionManifest(ctx, cfg.Store, stored.Version.Model, stored.Version.Number)
 	if err != nil {
 		return nil, err

@@ -42,7 +42,7 @@ func retrainRounds(ctx context.Context, cfg *Config, p *snapshotRange) (*snapsho
 	a := tidemill.Assignment{
 		Job: last.Job, Spec: last.Spec, Schema: last.Schema, Seq: 1, Generation: generation, State: tidemill.JobRunning, Lineage: last.Lineage,
 		Leader: me, Cut: from, Identity: last.StreamIdentity, Origins: last.Origins, Profile: last.Profile, Members: map[string]tidemill.Member{self: me},
-		Program: jobrecord.ProgramFrom(jobrecord.Program, last),
+		Program: jobrecord.StorageProgramForSnapshot(jobrecord.Program, last),
 	}
 	if p.base != nil {
 		a.Snapshot, a.Round, a.Examples = p.base.Number, p.base.Round, p.base.Examples
@@ -69,7 +69,7 @@ func retrainRounds(ctx context.Context, cfg *Config, p *snapshotRange) (*snapsho
 			return nil, err
 		}
 	}
-	c := newReplayer(p, from, cfg.Progress)
+	c := newStandInTrainer(p, from, cfg.Progress)
 	w := worker.New(worker.Config{
 		Member: self, Slots: cfg.Slots, Source: cfg.Source, Graph: graph, Logger: cfg.Logger,
 		PS:      func(context.Context, tidemill.Member) (wire.PS, error) { return server, nil },
@@ -137,15 +137,15 @@ type standInTrainer struct {
 	done     chan error // receives an error, or nil once all rows are acknowledged; capacity 1
 
 	mu       sync.Mutex
-	parts    []partProgress
+	parts    []partitionProgress
 	rows     int64 // number of rows acknowledged so far
 	finished int   // index of the oldest run that a lane may still be working on
 	link     *workerLink
 	over     bool
 }
 
-// partProgress is the replay progress of one partition.
-type partProgress struct {
+// partitionProgress is the replay progress of one partition.
+type partitionProgress struct {
 	joined bool
 	run    int   // index of the next run to consider for this partition
 	next   int64 // offset below which rows are granted
@@ -156,8 +156,8 @@ type partProgress struct {
 // maxOutstanding is the maximum number of granted but unacknowledged runs per partition.
 const maxOutstanding = 64
 
-func newReplayer(p *snapshotRange, from tidemill.Cut, progress func(done, all int64)) *standInTrainer {
-	c := &standInTrainer{end: order.Start(assignmentAt(p.last())), lanes: len(p.last().Lanes), done: make(chan error, 1), progress: progress, parts: make([]partProgress, len(from))}
+func newStandInTrainer(p *snapshotRange, from tidemill.Cut, progress func(done, all int64)) *standInTrainer {
+	c := &standInTrainer{end: order.Start(assignmentAt(p.last())), lanes: len(p.last().Lanes), done: make(chan error, 1), progress: progress, parts: make([]partitionProgress, len(from))}
 	_, c.all = p.countRoundsAndRows()
 	for i, o := range from {
 		c.parts[i].next, c.parts[i].acked = o, o
@@ -181,7 +181,7 @@ const spanRows = 1 << 13
 
 // add appends a recorded run of training rounds. If the run reads the merged log, the order of its rows is taken from
 // the argument log.
-func (c *standInTrainer) add(run tidemill.Run, log *order.Queue) {
+func (c *standInTrainer) add(run tidemill.Run, log *order.SpanQueue) {
 	rows := order.LaneShareOf(&run, 0, c.lanes).Every
 	if rows == 0 {
 		c.runs, c.spans = append(c.runs, run), append(c.spans, order.Span{})
@@ -273,7 +273,7 @@ func (c *standInTrainer) grantNext(partition int) {
 	}
 }
 
-func (c *standInTrainer) ack(p *partProgress, below int64) {
+func (c *standInTrainer) ack(p *partitionProgress, below int64) {
 	if below <= p.acked {
 		return
 	}

@@ -58,21 +58,21 @@ func (p *snapshotRange) readOffsets() (tidemill.Cut, error) {
 	return from, err
 }
 
-// readOrder loads the recorded order of the rows into p.order, and checks that this order leads to the offsets in each
+// loadRowOrder loads the recorded order of the rows into p.order, and checks that this order leads to the offsets in each
 // snapshot's manifest.
-func (p *snapshotRange) readOrder(ctx context.Context, b *blob.Bucket) error {
+func (p *snapshotRange) loadRowOrder(ctx context.Context, b *blob.Bucket) error {
 	if len(p.last().Lanes) == 0 {
 		return nil
 	}
 	a := p.startAssignment()
-	all := order.Span{Rank: a.Lanes.Rows(), From: order.OfTopic(a, a.Cut)}
-	p.order = order.NewQueue(all.Rank, all.From)
+	all := order.Span{Rank: a.Lanes.Rows(), From: order.ToTopicOffsets(a, a.Cut)}
+	p.order = order.NewSpanQueue(all.Rank, all.From)
 	for _, m := range p.manifests {
 		var span order.Span
 		var err error
-		cut := order.OfTopic(assignmentAt(m), m.Cut)
+		cut := order.ToTopicOffsets(assignmentAt(m), m.Cut)
 		if m.Order != nil {
-			span, err = snapshot.ReadOrder(ctx, b, m.Order)
+			span, err = snapshot.ReadRowOrder(ctx, b, m.Order)
 		} else if n := cut[0] - all.From[0]; len(m.Lanes) == 0 && n > 0 { // a snapshot without lanes: the topic had only one partition at that time
 			span.Picks, span.Rows = span.Picks.Append(0, n), n
 		}

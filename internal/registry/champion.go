@@ -30,7 +30,7 @@ func AppendChampion(ctx context.Context, c *snapshot.Chain, rec tidemill.Champio
 		return tidemill.Invalid("champion record of kind %q names version %d", "a fence must have version 0, and any other record a positive version", snapshot.TruncateText(rec.Kind), rec.Version)
 	}
 	rec.At = rec.At.Round(0).UTC()
-	record, err := snapshot.Seal(&rec)
+	record, err := snapshot.EncodeChecksummed(&rec)
 	if err != nil {
 		return err
 	}
@@ -44,10 +44,10 @@ const ChampionFence = "fence"
 // ChampionGate is the kind of a champion record that the gate wrote because the version passed.
 const ChampionGate = "gate"
 
-// FencesAfterChampion returns the number of the record that follows the current champion's record. All records from
+// FirstFenceAfterChampion returns the number of the record that follows the current champion's record. All records from
 // there on are fences, and the next fence stores this number in its Since field. The argument is the record that
-// LastChampion returned, and may be nil.
-func FencesAfterChampion(serves *tidemill.Champion) int64 {
+// LastChampionRecord returned, and may be nil.
+func FirstFenceAfterChampion(serves *tidemill.Champion) int64 {
 	if serves == nil {
 		return 1
 	}
@@ -65,7 +65,7 @@ func ReadChampion(ctx context.Context, c *snapshot.Chain, n int64) (tidemill.Cha
 
 func decodeChampion(c *snapshot.Chain, n int64, data []byte) (tidemill.Champion, error) {
 	var rec tidemill.Champion
-	if err := snapshot.Unseal(data, &rec); err != nil {
+	if err := snapshot.DecodeChecksummed(data, &rec); err != nil {
 		return tidemill.Champion{}, fmt.Errorf("blob %s: %w", c.Name(n), err)
 	}
 	if rec.Seq != n {
@@ -74,12 +74,12 @@ func decodeChampion(c *snapshot.Chain, n int64, data []byte) (tidemill.Champion,
 	return rec, nil
 }
 
-// LastChampion returns the number of a model's last champion record, or 0 if there is none. It also returns the last
+// LastChampionRecord returns the number of a model's last champion record, or 0 if there is none. It also returns the last
 // record that is not a fence, which identifies the champion, or nil if there is none yet.
 //
 // If it returns an error and last is above 0, the error names a damaged record and wraps tidemill.ErrCorrupt. serves is
 // then the newest intact record before the damaged one. Writers continue the chain after the damaged record.
-func LastChampion(ctx context.Context, c *snapshot.Chain) (last int64, serves *tidemill.Champion, err error) {
+func LastChampionRecord(ctx context.Context, c *snapshot.Chain) (last int64, serves *tidemill.Champion, err error) {
 	last, data, err := c.Last(ctx)
 	if err != nil || last == 0 {
 		return 0, nil, err
@@ -89,7 +89,7 @@ func LastChampion(ctx context.Context, c *snapshot.Chain) (last int64, serves *t
 	for n := last; err != nil || rec.Kind == ChampionFence; rec, err = ReadChampion(ctx, c, n) {
 		switch {
 		case err == nil:
-			n = snapshot.BeforeFences(rec.Seq, rec.Since)
+			n = snapshot.LastRecordBeforeFences(rec.Seq, rec.Since)
 		case errors.Is(err, tidemill.ErrCorrupt):
 			damage = cmp.Or(damage, err)
 			n--
@@ -106,19 +106,19 @@ func LastChampion(ctx context.Context, c *snapshot.Chain) (last int64, serves *t
 // Serving returns a model's current champion record, which names a version or a constant baseline. It returns nil if
 // nothing serves yet. It skips damaged records.
 func Serving(ctx context.Context, b *blob.Bucket, model string) (*tidemill.Champion, error) {
-	return ServingFrom(ctx, b, model, 0)
+	return CurrentChampionFrom(ctx, b, model, 0)
 }
 
-// ServingFrom returns a model's current champion record. Unlike Serving, it starts reading at the given record number
+// CurrentChampionFrom returns a model's current champion record. Unlike Serving, it starts reading at the given record number
 // instead of listing the whole chain. The number is only a hint: the record may no longer exist, for example after the
 // model was deleted or restored.
-func ServingFrom(ctx context.Context, b *blob.Bucket, model string, seen int64) (*tidemill.Champion, error) {
+func CurrentChampionFrom(ctx context.Context, b *blob.Bucket, model string, seen int64) (*tidemill.Champion, error) {
 	c, err := ChampionChain(b, model)
 	if err != nil {
 		return nil, err
 	}
 	c.MarkSeen(seen)
-	last, serves, err := LastChampion(ctx, c)
+	last, serves, err := LastChampionRecord(ctx, c)
 	if err != nil && last == 0 {
 		if seen > 0 && errors.Is(err, tidemill.ErrCorrupt) {
 			return Serving(ctx, b, model)
@@ -141,7 +141,7 @@ func FormerChampion(ctx context.Context, c *snapshot.Chain, rec *tidemill.Champi
 			return &was, nil
 		}
 		if was.Kind == ChampionFence {
-			n = snapshot.BeforeFences(n, was.Since)
+			n = snapshot.LastRecordBeforeFences(n, was.Since)
 		} else {
 			n--
 		}
@@ -171,10 +171,12 @@ func LastPromotion(ctx context.Context, b *blob.Bucket, model string, version in
 	return nil, nil
 }
 
-// TakesUpdates reports whether a champion record lets live updates serve on top of its version.
-func TakesUpdates(rec *tidemill.Champion) bool {
+// AllowsLiveUpdates reports whether a champion record lets live updates serve on top of its version.
+func AllowsLiveUpdates(rec *tidemill.Champion) bool {
 	return rec.Kind == ChampionGate && !rec.Frozen && len(rec.Constant) == 0
 }
 
-// ByHand reports whether a champion record holds an operator's choice, which the gate does not override.
-func ByHand(rec *tidemill.Champion) bool { return rec.Kind != ChampionGate && rec.By != "gate" }
+// IsOperatorChoice reports whether a champion record holds an operator's choice, which the gate does not override.
+func IsOperatorChoice(rec *tidemill.Champion) bool {
+	return rec.Kind != ChampionGate && rec.By != "gate"
+}

@@ -30,7 +30,7 @@ func WriteDecision(ctx context.Context, b *blob.Bucket, d tidemill.Decision) (in
 	for i := range d.Evidence {
 		d.Evidence[i].Values = snapshot.WithoutNonFinite(d.Evidence[i].Values)
 	}
-	record, err := snapshot.Seal(&d)
+	record, err := snapshot.EncodeChecksummed(&d)
 	if err != nil {
 		return 0, err
 	}
@@ -83,7 +83,7 @@ func ReadDecisions(ctx context.Context, b *blob.Bucket, model string, version in
 
 func decodeDecision(name string, data []byte, model string, version int64) (tidemill.Decision, error) {
 	var d tidemill.Decision
-	if err := snapshot.Unseal(data, &d); err != nil {
+	if err := snapshot.DecodeChecksummed(data, &d); err != nil {
 		return tidemill.Decision{}, fmt.Errorf("blob %s: %w", name, err)
 	}
 	if d.Model != model || d.Version != version {

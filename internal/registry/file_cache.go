@@ -32,14 +32,14 @@ type storedFile struct {
 	bytes int64
 }
 
-// NewFiles returns the Files of a model.
-func NewFiles(b *blob.Bucket, model string) *VersionFileCache {
+// NewVersionFileCache returns the Files of a model.
+func NewVersionFileCache(b *blob.Bucket, model string) *VersionFileCache {
 	return &VersionFileCache{bucket: b, model: model, byVersion: map[int64][]storedFile{}}
 }
 
 // list returns the versions that have files, ascending, and the number of the newest version.
 func (f *VersionFileCache) list(ctx context.Context) (present []int64, newest int64, err error) {
-	versions, err := VersionFolders(ctx, f.bucket, f.model)
+	versions, err := ListRetentionStates(ctx, f.bucket, f.model)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -105,9 +105,9 @@ func (f *VersionFileCache) CountWithinLimit(ctx context.Context, limit int) (int
 	return limit, nil
 }
 
-// CollectLayers deletes the layer files that no unretired version refers to. It keeps the files of a version that is
+// DeleteUnusedLayers deletes the layer files that no unretired version refers to. It keeps the files of a version that is
 // still being written.
-func (f *VersionFileCache) CollectLayers(ctx context.Context) error {
+func (f *VersionFileCache) DeleteUnusedLayers(ctx context.Context) error {
 	prefix := snapshot.LayerPrefix(f.model)
 	var names []string
 	if err := snapshot.List(ctx, f.bucket, prefix, func(name string) error { names = append(names, name); return nil }); err != nil || names == nil {
@@ -131,8 +131,8 @@ func (f *VersionFileCache) CollectLayers(ctx context.Context) error {
 	}
 	for _, name := range names {
 		digits, _, _ := strings.Cut(strings.TrimPrefix(name, prefix), "-")
-		if writer, ok := snapshot.ParseNumber(digits); ok && writer > unknown && writer <= newest && !used[name] {
-			if err := remove(ctx, f.bucket, name); err != nil {
+		if writer, ok := snapshot.ParseRecordNumber(digits); ok && writer > unknown && writer <= newest && !used[name] {
+			if err := deleteBlob(ctx, f.bucket, name); err != nil {
 				return err
 			}
 		}

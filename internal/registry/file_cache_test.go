@@ -26,7 +26,7 @@ func storeThin(t *testing.T, b *blob.Bucket, number, bytes int64, writers ...int
 		m.Layers = append(m.Layers, l)
 	}
 	dir, _ := snapshot.VersionPrefix("model", number)
-	record, err := snapshot.Seal(&m)
+	record, err := snapshot.EncodeChecksummed(&m)
 	must(t, err)
 	must(t, b.WriteAll(ctx, dir+"schema.arrow", []byte("schema"), nil))
 	must(t, b.WriteAll(ctx, dir+"manifest.json", record, nil))
@@ -44,11 +44,11 @@ func TestCollectLayers(t *testing.T) {
 	storeThin(t, b, 3, 100, 1, 3)
 	storeThin(t, b, 4, 100, 4)
 	must(t, b.WriteAll(ctx, layerFile(5, 0), []byte("a version that is being written"), nil))
-	files := NewFiles(b, "model")
+	files := NewVersionFileCache(b, "model")
 	retire := func(version int64, want ...int64) {
 		t.Helper()
 		must(t, RetireVersion(ctx, b, "model", version, "me", time.Now()))
-		must(t, files.CollectLayers(ctx))
+		must(t, files.DeleteUnusedLayers(ctx))
 		for writer := int64(1); writer <= 5; writer++ {
 			if exists, _ := b.Exists(ctx, layerFile(writer, 0)); exists != slices.Contains(want, writer) {
 				t.Errorf("after version %d is retired, the layer of version %d exists: %v", version, writer, exists)
@@ -61,7 +61,7 @@ func TestCollectLayers(t *testing.T) {
 	retire(3, 1, 2, 4, 5)
 
 	flipBit(t, b, "models/model/version/000000004/manifest.json")
-	files = NewFiles(b, "model")
+	files = NewVersionFileCache(b, "model")
 	retire(3, 1, 2, 4, 5)
 }
 
@@ -85,7 +85,7 @@ func TestRetentionIsBoundedInBytes(t *testing.T) {
 			}
 			storeThin(t, b, n, c.bytes, writer)
 		}
-		if got, err := NewFiles(b, "model").CountWithinLimit(ctx, 8); got != c.want || err != nil {
+		if got, err := NewVersionFileCache(b, "model").CountWithinLimit(ctx, 8); got != c.want || err != nil {
 			t.Errorf("%s: %d fit, want %d: %v", c.name, got, c.want, err)
 		}
 		must(t, b.Close())

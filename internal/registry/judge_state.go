@@ -31,9 +31,9 @@ func newestDecisions(ctx context.Context, b *blob.Bucket, model string, numbers 
 	return out, nil
 }
 
-// markedVersions returns the versions that the gate keeps for scoring rows whose labels arrive with a delay (see
+// versionsForDelayedLabels returns the versions that the gate keeps for scoring rows whose labels arrive with a delay (see
 // judge/gate.LineState).
-func markedVersions(ctx context.Context, b *blob.Bucket, model string, versions []VersionRecord) ([]int64, error) {
+func versionsForDelayedLabels(ctx context.Context, b *blob.Bucket, model string, versions []VersionRetentionState) ([]int64, error) {
 	numbers := make([]int64, len(versions))
 	for i, v := range versions {
 		numbers[i] = v.Number

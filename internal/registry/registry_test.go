@@ -89,16 +89,16 @@ func TestChampions(t *testing.T) {
 	defer b.Close()
 	c, err := ChampionChain(b, "m")
 	must(t, err)
-	if last, serves, err := LastChampion(ctx, c); last != 0 || serves != nil || err != nil {
+	if last, serves, err := LastChampionRecord(ctx, c); last != 0 || serves != nil || err != nil {
 		t.Errorf("none yet: %d %v %v", last, serves, err)
 	}
 	must(t, AppendChampion(ctx, c, tidemill.Champion{Model: "m", Seq: 1, Kind: ChampionFence, Fence: 4}))
-	if last, serves, err := LastChampion(ctx, c); last != 1 || serves != nil || err != nil {
+	if last, serves, err := LastChampionRecord(ctx, c); last != 1 || serves != nil || err != nil {
 		t.Errorf("a fence only: %d %v %v", last, serves, err)
 	}
 	must(t, AppendChampion(ctx, c, tidemill.Champion{Model: "m", Seq: 2, Version: 7, Kind: "gate"}))
 	must(t, AppendChampion(ctx, c, tidemill.Champion{Model: "m", Seq: 3, Kind: ChampionFence, Fence: 5}))
-	if last, serves, err := LastChampion(ctx, c); last != 3 || err != nil || serves == nil || serves.Version != 7 {
+	if last, serves, err := LastChampionRecord(ctx, c); last != 3 || err != nil || serves == nil || serves.Version != 7 {
 		t.Errorf("after a fence: %d %+v %v", last, serves, err)
 	}
 	if err := AppendChampion(ctx, c, tidemill.Champion{Model: "m", Seq: 3, Version: 8, Kind: "gate"}); !errors.Is(err, tidemill.ErrExists) {
@@ -174,9 +174,9 @@ func TestRetireVersions(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(r, "seed"), 9))
 		n := rng.IntN(30)
-		var versions []VersionRecord
+		var versions []VersionRetentionState
 		for i := range n {
-			versions = append(versions, VersionRecord{Number: int64(i + 1), Over: rng.IntN(2) == 0, Held: rng.IntN(9) == 0})
+			versions = append(versions, VersionRetentionState{Number: int64(i + 1), Over: rng.IntN(2) == 0, Held: rng.IntN(9) == 0})
 		}
 		var champions []int64
 		for range rng.IntN(6) {
@@ -189,7 +189,7 @@ func TestRetireVersions(t *testing.T) {
 			anchor = champions[rng.IntN(len(champions))]
 		}
 		keep, older := rng.IntN(5), rng.IntN(3)
-		gone := RetireVersions(versions, champions, anchor, keep, older)
+		gone := ChooseVersionsToRetire(versions, champions, anchor, keep, older)
 		for _, g := range gone {
 			v := versions[g-1]
 			if v.Held || g == anchor || len(champions) > 0 && g == champions[len(champions)-1] || int(g) > n-max(1, keep) {
@@ -216,7 +216,7 @@ func TestDamagedRecords(t *testing.T) {
 	must(t, AppendChampion(ctx, champions, tidemill.Champion{Model: "model", Seq: 1, Version: 7, Kind: "gate"}))
 	read := map[string]func() error{
 		"models/model/decision/000000007/000000001.json": func() error { _, err := ReadDecision(ctx, b, "model", 7); return err },
-		champions.Name(1): func() error { _, _, err := LastChampion(ctx, champions); return err },
+		champions.Name(1): func() error { _, _, err := LastChampionRecord(ctx, champions); return err },
 	}
 	for name, read := range read {
 		must(t, read())
@@ -251,7 +251,7 @@ func TestGraphs(t *testing.T) {
 	must(t, RetireVersion(ctx, b, "model", 1, "test", time.Unix(0, 0)))
 	none := func(context.Context) (map[string]bool, error) { return nil, nil }
 	versions := func(ctx context.Context) (map[string]bool, error) { return GraphsInUse(ctx, b) }
-	if n, err := snapshot.CollectGraphs(ctx, b, none, versions, "test", time.Unix(0, 0)); n != 1 || err != nil {
+	if n, err := snapshot.DeleteUnusedGraphs(ctx, b, none, versions, "test", time.Unix(0, 0)); n != 1 || err != nil {
 		t.Errorf("%d files were collected: %v", n, err)
 	}
 	if v, err := snapshot.ReadVersion(ctx, b, "model", 2); err != nil || string(v.Graph) != "kept" {
@@ -268,11 +268,11 @@ func TestFencesAreNotWalked(t *testing.T) {
 	must(t, err)
 	fence := func(says bool) {
 		t.Helper()
-		seq, serves, err := LastChampion(ctx, champions)
+		seq, serves, err := LastChampionRecord(ctx, champions)
 		must(t, err)
 		rec := tidemill.Champion{Model: "m", Seq: seq + 1, Kind: ChampionFence}
 		if says {
-			rec.Since = FencesAfterChampion(serves)
+			rec.Since = FirstFenceAfterChampion(serves)
 		}
 		must(t, AppendChampion(ctx, champions, rec))
 	}
@@ -287,7 +287,7 @@ func TestFencesAreNotWalked(t *testing.T) {
 	fence(true)
 	fence(true)
 	damage(1, 3)
-	if seq, serves, err := LastChampion(ctx, champions); seq != 4 || serves != nil || err != nil {
+	if seq, serves, err := LastChampionRecord(ctx, champions); seq != 4 || serves != nil || err != nil {
 		t.Errorf("fences only: %d %v %v", seq, serves, err)
 	}
 	must(t, AppendChampion(ctx, champions, tidemill.Champion{Model: "m", Seq: 5, Version: 7, Kind: "gate"}))
@@ -295,7 +295,7 @@ func TestFencesAreNotWalked(t *testing.T) {
 	fence(true)
 	fence(true)
 	damage(6, 7)
-	if seq, serves, err := LastChampion(ctx, champions); seq != 8 || serves == nil || serves.Version != 7 || err != nil {
+	if seq, serves, err := LastChampionRecord(ctx, champions); seq != 8 || serves == nil || serves.Version != 7 || err != nil {
 		t.Errorf("behind fences: %d %v %v", seq, serves, err)
 	}
 }
@@ -311,7 +311,7 @@ func TestListVersions(t *testing.T) {
 	if got, err := ListVersions(ctx, b, "model"); err != nil || !slices.Equal(got, []int64{1, 12}) {
 		t.Errorf("list: %v %v", got, err)
 	}
-	if v, err := ReadVersionRecord(ctx, b, "model", 12); err != nil || v.Number != 12 || v.Job != "job" {
+	if v, err := ReadVersionMetadata(ctx, b, "model", 12); err != nil || v.Number != 12 || v.Job != "job" {
 		t.Errorf("version 12: %+v %v", v, err)
 	}
 	if got, err := ListVersions(ctx, b, "other"); err != nil || len(got) != 0 {
@@ -319,12 +319,12 @@ func TestListVersions(t *testing.T) {
 	}
 }
 
-// The record number passed to ServingFrom as a hint affects how the chain is read, but never the result. The hint may
+// The record number passed to CurrentChampionFrom as a hint affects how the chain is read, but never the result. The hint may
 // be outdated, refer to a trimmed record, or come from a deleted chain.
 func TestServingFromAnyHint(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
-	if got, err := ServingFrom(ctx, b, "model", 3); got != nil || err != nil {
+	if got, err := CurrentChampionFrom(ctx, b, "model", 3); got != nil || err != nil {
 		t.Errorf("without records: %+v, %v", got, err)
 	}
 	chain, err := ChampionChain(b, "model")
@@ -335,7 +335,7 @@ func TestServingFromAnyHint(t *testing.T) {
 	for removed := int64(1); removed <= 3; removed++ {
 		must(t, b.Delete(ctx, chain.Name(removed)))
 		for seen := range int64(10) {
-			if got, err := ServingFrom(ctx, b, "model", seen); err != nil || got == nil || got.Version != 60 {
+			if got, err := CurrentChampionFrom(ctx, b, "model", seen); err != nil || got == nil || got.Version != 60 {
 				t.Errorf("%d records are removed, and %d was seen: %+v, %v", removed, seen, got, err)
 			}
 		}

@@ -19,20 +19,20 @@ import (
 // and decisions remain.
 const heldName = "held.json"
 
-// versionMarker is the content of a held or retired marker.
-type versionMarker struct {
+// holdOrRetireMarker is the content of a held or retired marker.
+type holdOrRetireMarker struct {
 	Model   string    `json:"model"`
 	Version int64     `json:"version"`
 	By      string    `json:"by"`
 	At      time.Time `json:"at"`
 }
 
-func writeMarker(ctx context.Context, b *blob.Bucket, model string, n int64, name, by string, at time.Time) error {
+func writeHoldOrRetireMarker(ctx context.Context, b *blob.Bucket, model string, n int64, name, by string, at time.Time) error {
 	dir, err := snapshot.VersionPrefix(model, n)
 	if err != nil {
 		return err
 	}
-	record, err := snapshot.Seal(&versionMarker{model, n, by, at.Round(0).UTC()})
+	record, err := snapshot.EncodeChecksummed(&holdOrRetireMarker{model, n, by, at.Round(0).UTC()})
 	if err != nil {
 		return err
 	}
@@ -48,10 +48,10 @@ func writeMarker(ctx context.Context, b *blob.Bucket, model string, n int64, nam
 // HoldVersion and RetireVersion each write their own marker and then check for the other's, so at least one of them
 // sees the other.
 func HoldVersion(ctx context.Context, b *blob.Bucket, model string, n int64, by string, at time.Time) error {
-	if _, err := ReadVersionRecord(ctx, b, model, n); err != nil {
+	if _, err := ReadVersionMetadata(ctx, b, model, n); err != nil {
 		return err
 	}
-	if err := writeMarker(ctx, b, model, n, heldName, by, at); err != nil {
+	if err := writeHoldOrRetireMarker(ctx, b, model, n, heldName, by, at); err != nil {
 		return err
 	}
 	return snapshot.CheckNotRetired(ctx, b, model, n)
@@ -60,7 +60,7 @@ func HoldVersion(ctx context.Context, b *blob.Bucket, model string, n int64, by 
 // RetireVersion deletes a version's files, but keeps its manifest and decisions. A version that is held or labelled
 // keeps its files. RetireVersion can be retried after a failure.
 func RetireVersion(ctx context.Context, b *blob.Bucket, model string, n int64, by string, at time.Time) error {
-	if err := writeMarker(ctx, b, model, n, snapshot.RetiredName, by, at); err != nil {
+	if err := writeHoldOrRetireMarker(ctx, b, model, n, snapshot.RetiredName, by, at); err != nil {
 		return err
 	}
 	dir, err := snapshot.VersionPrefix(model, n)
@@ -68,7 +68,7 @@ func RetireVersion(ctx context.Context, b *blob.Bucket, model string, n int64, b
 		return err
 	}
 	if held, err := b.Exists(ctx, dir+heldName); err != nil || held {
-		return snapshot.StoreError("look for", dir+heldName, err)
+		return snapshot.WrapStoreError("look for", dir+heldName, err)
 	}
 	if kept, err := versionsWithLabel(ctx, b, model); err != nil || kept[n] {
 		return err
@@ -82,29 +82,29 @@ func RetireVersion(ctx context.Context, b *blob.Bucket, model string, n int64, b
 			continue
 		}
 		if err := b.Delete(ctx, name); err != nil && gcerrors.Code(err) != gcerrors.NotFound {
-			return snapshot.StoreError("delete", name, err)
+			return snapshot.WrapStoreError("delete", name, err)
 		}
 	}
 	return nil
 }
 
-// VersionFolders lists a model's versions in ascending order, with Held and Gone set from their markers. Gone is set
+// ListRetentionStates lists a model's versions in ascending order, with Held and Gone set from their markers. Gone is set
 // only once all files of a retired version are deleted. The caller must fill in Over.
-func VersionFolders(ctx context.Context, b *blob.Bucket, model string) ([]VersionRecord, error) {
+func ListRetentionStates(ctx context.Context, b *blob.Bucket, model string) ([]VersionRetentionState, error) {
 	if err := snapshot.CheckName("model", model); err != nil {
 		return nil, err
 	}
 	prefix := "models/" + model + "/version/"
-	var out []VersionRecord
+	var out []VersionRetentionState
 	exists, files := map[int64]bool{}, map[int64]bool{}
 	err := snapshot.List(ctx, b, prefix, func(key string) error {
 		digits, file, _ := strings.Cut(strings.TrimPrefix(key, prefix), "/")
-		n, ok := snapshot.ParseNumber(digits)
+		n, ok := snapshot.ParseRecordNumber(digits)
 		if !ok {
 			return nil
 		}
 		if len(out) == 0 || out[len(out)-1].Number != n {
-			out = append(out, VersionRecord{Number: n})
+			out = append(out, VersionRetentionState{Number: n})
 		}
 		switch v := &out[len(out)-1]; file {
 		case "manifest.json":
@@ -128,11 +128,11 @@ func VersionFolders(ctx context.Context, b *blob.Bucket, model string) ([]Versio
 	return kept, err
 }
 
-// Retirable returns the versions of a model whose files may be deleted, as decided by RetireVersions. A version with a
+// Retirable returns the versions of a model whose files may be deleted, as decided by ChooseVersionsToRetire. A version with a
 // damaged decision counts as publishable and is retained. If the record of a retained champion is damaged, Retirable
 // fails; damage to older champion records does not matter.
 func Retirable(ctx context.Context, b *blob.Bucket, model string, keep, older int) ([]int64, error) {
-	versions, err := VersionFolders(ctx, b, model)
+	versions, err := ListRetentionStates(ctx, b, model)
 	if err != nil {
 		return nil, err
 	}
@@ -156,7 +156,7 @@ func Retirable(ctx context.Context, b *blob.Bucket, model string, keep, older in
 		}
 		v.Over = err == nil && (d.Decision == tidemill.Rejected || d.Decision == tidemill.Superseded)
 	}
-	gone := RetireVersions(versions, champions, anchor, keep, older)
+	gone := ChooseVersionsToRetire(versions, champions, anchor, keep, older)
 	if len(gone) == 0 {
 		return nil, nil
 	}
@@ -201,18 +201,18 @@ func lastChampions(ctx context.Context, b *blob.Bucket, model string, older int)
 	return champions, anchor, nil
 }
 
-// InPlay returns a model's active versions in ascending order: the champion, the version to which the gate can roll
+// ActiveVersions returns a model's active versions in ascending order: the champion, the version to which the gate can roll
 // back (the anchor), and the later versions that can still be published.
-func InPlay(ctx context.Context, b *blob.Bucket, model string) ([]int64, error) {
+func ActiveVersions(ctx context.Context, b *blob.Bucket, model string) ([]int64, error) {
 	chain, err := ChampionChain(b, model)
 	if err != nil {
 		return nil, err
 	}
-	last, serves, err := LastChampion(ctx, chain)
+	last, serves, err := LastChampionRecord(ctx, chain)
 	if err != nil && last == 0 {
 		return nil, err
 	}
-	versions, err := VersionFolders(ctx, b, model)
+	versions, err := ListRetentionStates(ctx, b, model)
 	if err != nil {
 		return nil, err
 	}
@@ -244,7 +244,7 @@ func NewestCandidate(ctx context.Context, b *blob.Bucket, model string, counts f
 		return 0, err
 	}
 	for _, n := range slices.Backward(numbers[max(0, len(numbers)-maxUndecided):]) {
-		v, err := ReadVersionRecord(ctx, b, model, n)
+		v, err := ReadVersionMetadata(ctx, b, model, n)
 		if err != nil && !errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrCorrupt) {
 			return 0, err
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// ReadVersionRecord returns a version's metadata from its manifest, without reading its files.
-func ReadVersionRecord(ctx context.Context, b *blob.Bucket, model string, version int64) (tidemill.Version, error) {
+// ReadVersionMetadata returns a version's metadata from its manifest, without reading its files.
+func ReadVersionMetadata(ctx context.Context, b *blob.Bucket, model string, version int64) (tidemill.Version, error) {
 	m, err := snapshot.ReadVersionManifest(ctx, b, model, version)
 	if err != nil {
 		return tidemill.Version{}, err
@@ -29,7 +29,7 @@ func ListVersions(ctx context.Context, b *blob.Bucket, model string) ([]int64, e
 	var out []int64
 	err := snapshot.List(ctx, b, prefix, func(key string) error {
 		if digits, ok := strings.CutSuffix(strings.TrimPrefix(key, prefix), "/manifest.json"); ok {
-			if n, ok := snapshot.ParseNumber(digits); ok {
+			if n, ok := snapshot.ParseRecordNumber(digits); ok {
 				out = append(out, n)
 			}
 		}
@@ -49,7 +49,7 @@ func VersionsAfter(ctx context.Context, b *blob.Bucket, model string, n int64) (
 		}
 		ok, err := b.Exists(ctx, dir+"manifest.json")
 		if err != nil {
-			return nil, snapshot.StoreError("look for", dir+"manifest.json", err)
+			return nil, snapshot.WrapStoreError("look for", dir+"manifest.json", err)
 		}
 		if !ok {
 			return out, nil
@@ -66,7 +66,7 @@ func GraphsInUse(ctx context.Context, b *blob.Bucket) (map[string]bool, error) {
 		return nil, err
 	}
 	for _, model := range models {
-		versions, err := VersionFolders(ctx, b, model)
+		versions, err := ListRetentionStates(ctx, b, model)
 		if err != nil {
 			return nil, err
 		}

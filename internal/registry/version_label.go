@@ -74,7 +74,7 @@ func ReadVersionLabels(ctx context.Context, c *snapshot.Chain) (Labels, error) {
 	}
 	for n := last; ; {
 		var rec Labels
-		if err = snapshot.Unseal(data, &rec); err == nil {
+		if err = snapshot.DecodeChecksummed(data, &rec); err == nil {
 			rec.Seq = last
 			return rec, nil
 		}
@@ -102,7 +102,7 @@ func SetVersionLabel(ctx context.Context, b *blob.Bucket, change Labels) (Labels
 	if err := CheckVersionLabel(change.Name); err != nil {
 		return Labels{}, err
 	}
-	now, before, err := appendLabel(ctx, c, change)
+	now, before, err := appendVersionLabel(ctx, c, change)
 	if err != nil || change.Version == 0 {
 		return now, err
 	}
@@ -110,15 +110,15 @@ func SetVersionLabel(ctx context.Context, b *blob.Bucket, change Labels) (Labels
 	// them sees the other.
 	if gone := snapshot.CheckNotRetired(ctx, b, change.Model, change.Version); gone != nil {
 		change.Version, change.Why = before, "the version's files are gone"
-		_, _, err := appendLabel(ctx, c, change)
+		_, _, err := appendVersionLabel(ctx, c, change)
 		return Labels{}, errors.Join(gone, err)
 	}
-	return now, trim(ctx, b, c, now.Seq-keptLabels)
+	return now, deleteRecordsUpTo(ctx, b, c, now.Seq-keptLabels)
 }
 
-// appendLabel appends a record with the change, retrying on conflicts. It returns the new record and the version that
+// appendVersionLabel appends a record with the change, retrying on conflicts. It returns the new record and the version that
 // had the label before.
-func appendLabel(ctx context.Context, c *snapshot.Chain, change Labels) (now Labels, before int64, err error) {
+func appendVersionLabel(ctx context.Context, c *snapshot.Chain, change Labels) (now Labels, before int64, err error) {
 	for {
 		was, err := ReadVersionLabels(ctx, c)
 		if err != nil {
@@ -141,7 +141,7 @@ func appendLabel(ctx context.Context, c *snapshot.Chain, change Labels) (now Lab
 		if len(now.Labels) > maxLabels {
 			return Labels{}, 0, tidemill.Invalid("model %s would have more than %d labels", "remove a label first", change.Model, maxLabels)
 		}
-		record, err := snapshot.Seal(&now)
+		record, err := snapshot.EncodeChecksummed(&now)
 		if err != nil {
 			return Labels{}, 0, err
 		}

@@ -50,7 +50,7 @@ func TestLabels(t *testing.T) {
 	if _, err := snapshot.ReadVersion(ctx, b, "model", 3); !errors.Is(err, tidemill.ErrNotFound) {
 		t.Errorf("version 3 is retired: %v", err)
 	}
-	folders, err := VersionFolders(ctx, b, "model")
+	folders, err := ListRetentionStates(ctx, b, "model")
 	must(t, err)
 	if folders[0].Gone || !folders[2].Gone {
 		t.Errorf("a label keeps files: %+v", folders)
@@ -67,7 +67,7 @@ func TestLabels(t *testing.T) {
 	_, err = set("steady", 0)
 	must(t, err)
 	must(t, RetireVersion(ctx, b, "model", 1, "me", time.Now()))
-	if folders, err = VersionFolders(ctx, b, "model"); err != nil || !folders[0].Gone {
+	if folders, err = ListRetentionStates(ctx, b, "model"); err != nil || !folders[0].Gone {
 		t.Errorf("without its label version 1 keeps its files: %+v, %v", folders, err)
 	}
 

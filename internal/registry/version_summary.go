@@ -33,9 +33,9 @@ type VersionSummary struct {
 	By        string `json:"by"`
 }
 
-// historyRecord holds the summaries of a batch of versions. If Deleted is set, it instead records that the model was
+// summaryRecord holds the summaries of a batch of versions. If Deleted is set, it instead records that the model was
 // deleted.
-type historyRecord struct {
+type summaryRecord struct {
 	Model    string           `json:"model"`
 	Last     int64            `json:"last"` // highest version number of the model when the record was written
 	Versions []VersionSummary `json:"versions,omitempty"`
@@ -51,13 +51,13 @@ func summaryChain(b *blob.Bucket, model string) (*snapshot.Chain, error) {
 	return snapshot.NewChain(b, "models/"+model+"/history/", ".json"), nil
 }
 
-// lastHistory returns the number and contents of the newest record in a model's history. The number is 0 if there is
+// lastSummaryRecord returns the number and contents of the newest record in a model's history. The number is 0 if there is
 // none.
-func lastHistory(ctx context.Context, c *snapshot.Chain) (int64, historyRecord, error) {
-	var rec historyRecord
+func lastSummaryRecord(ctx context.Context, c *snapshot.Chain) (int64, summaryRecord, error) {
+	var rec summaryRecord
 	n, data, err := c.Last(ctx)
 	if err == nil && n > 0 {
-		err = snapshot.Unseal(data, &rec)
+		err = snapshot.DecodeChecksummed(data, &rec)
 	}
 	return n, rec, err
 }
@@ -69,7 +69,7 @@ func Head(ctx context.Context, b *blob.Bucket, model string) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	_, rec, err := lastHistory(ctx, c)
+	_, rec, err := lastSummaryRecord(ctx, c)
 	return rec.Last, err
 }
 
@@ -89,9 +89,9 @@ func ReadVersionSummaries(ctx context.Context, b *blob.Bucket, model string) ([]
 		if errors.Is(err, tidemill.ErrNotFound) {
 			continue // the record was trimmed after the listing
 		}
-		var rec historyRecord
+		var rec summaryRecord
 		if err == nil {
-			err = snapshot.Unseal(data, &rec)
+			err = snapshot.DecodeChecksummed(data, &rec)
 		}
 		if err != nil {
 			return nil, err
@@ -108,7 +108,7 @@ func ReadVersionSummaries(ctx context.Context, b *blob.Bucket, model string) ([]
 // for years uses bounded space. It writes the summaries before it deletes the records, so an interrupted call can be
 // resumed.
 func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time) error {
-	versions, err := VersionFolders(ctx, b, model)
+	versions, err := ListRetentionStates(ctx, b, model)
 	if err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time
 	if err != nil {
 		return err
 	}
-	last, rec, err := lastHistory(ctx, c)
+	last, rec, err := lastSummaryRecord(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time
 	if len(old) < wholeRecords+perRecord {
 		return nil
 	}
-	next := historyRecord{Model: model, Last: versions[len(versions)-1].Number, By: by, At: at.Round(0).UTC()}
+	next := summaryRecord{Model: model, Last: versions[len(versions)-1].Number, By: by, At: at.Round(0).UTC()}
 	for _, n := range old[:perRecord] {
 		p, err := summarize(ctx, b, model, n)
 		if err != nil {
@@ -150,7 +150,7 @@ func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time
 		}
 		next.Versions = append(next.Versions, p)
 	}
-	if err := appendHistory(ctx, c, last+1, next); err != nil {
+	if err := appendSummaryRecord(ctx, c, last+1, next); err != nil {
 		return err
 	}
 	for _, v := range next.Versions {
@@ -158,14 +158,14 @@ func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time
 			return err
 		}
 	}
-	if err := trim(ctx, b, c, last+1-keptRecords); err != nil {
+	if err := deleteRecordsUpTo(ctx, b, c, last+1-keptRecords); err != nil {
 		return err
 	}
-	return trimChampions(ctx, b, model, next.Versions[len(next.Versions)-1].Number)
+	return deleteOldChampionRecords(ctx, b, model, next.Versions[len(next.Versions)-1].Number)
 }
 
-func appendHistory(ctx context.Context, c *snapshot.Chain, n int64, rec historyRecord) error {
-	data, err := snapshot.Seal(&rec)
+func appendSummaryRecord(ctx context.Context, c *snapshot.Chain, n int64, rec summaryRecord) error {
+	data, err := snapshot.EncodeChecksummed(&rec)
 	if err != nil {
 		return err
 	}
@@ -176,7 +176,7 @@ func appendHistory(ctx context.Context, c *snapshot.Chain, n int64, rec historyR
 func summarize(ctx context.Context, b *blob.Bucket, model string, n int64) (VersionSummary, error) {
 	p := VersionSummary{}
 	var err error
-	if p.Version, err = ReadVersionRecord(ctx, b, model, n); err != nil && !isMissingOrDamaged(err) {
+	if p.Version, err = ReadVersionMetadata(ctx, b, model, n); err != nil && !isMissingOrDamaged(err) {
 		return p, err
 	}
 	p.Model, p.Number, p.Origins = model, n, nil
@@ -195,25 +195,25 @@ func removeVersion(ctx context.Context, b *blob.Bucket, model string, n int64) e
 	if err != nil {
 		return err
 	}
-	if err := removeAll(ctx, b, strings.Replace(dir, "/version/", "/decision/", 1), ""); err != nil {
+	if err := deleteBlobsUnder(ctx, b, strings.Replace(dir, "/version/", "/decision/", 1), ""); err != nil {
 		return err
 	}
 	manifest := dir + "manifest.json"
-	if err := removeAll(ctx, b, dir, manifest); err != nil {
+	if err := deleteBlobsUnder(ctx, b, dir, manifest); err != nil {
 		return err
 	}
-	return remove(ctx, b, manifest)
+	return deleteBlob(ctx, b, manifest)
 }
 
-func remove(ctx context.Context, b *blob.Bucket, name string) error {
+func deleteBlob(ctx context.Context, b *blob.Bucket, name string) error {
 	if err := b.Delete(ctx, name); err != nil && gcerrors.Code(err) != gcerrors.NotFound {
-		return snapshot.StoreError("delete", name, err)
+		return snapshot.WrapStoreError("delete", name, err)
 	}
 	return nil
 }
 
-// removeAll deletes every blob below prefix, except the named ones.
-func removeAll(ctx context.Context, b *blob.Bucket, prefix string, except ...string) error {
+// deleteBlobsUnder deletes every blob below prefix, except the named ones.
+func deleteBlobsUnder(ctx context.Context, b *blob.Bucket, prefix string, except ...string) error {
 	var names []string
 	if err := snapshot.List(ctx, b, prefix, func(key string) error { names = append(names, key); return nil }); err != nil {
 		return err
@@ -222,15 +222,15 @@ func removeAll(ctx context.Context, b *blob.Bucket, prefix string, except ...str
 		if slices.Contains(except, name) {
 			continue
 		}
-		if err := remove(ctx, b, name); err != nil {
+		if err := deleteBlob(ctx, b, name); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// trim deletes the records of a chain up to number n, oldest first. It never deletes the last record.
-func trim(ctx context.Context, b *blob.Bucket, c *snapshot.Chain, n int64) error {
+// deleteRecordsUpTo deletes the records of a chain up to number n, oldest first. It never deletes the last record.
+func deleteRecordsUpTo(ctx context.Context, b *blob.Bucket, c *snapshot.Chain, n int64) error {
 	numbers, err := c.List(ctx, 0)
 	if err != nil {
 		return err
@@ -239,20 +239,20 @@ func trim(ctx context.Context, b *blob.Bucket, c *snapshot.Chain, n int64) error
 		if have > n {
 			break
 		}
-		if err := remove(ctx, b, c.Name(have)); err != nil {
+		if err := deleteBlob(ctx, b, c.Name(have)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// trimChampions deletes old champion records that name deleted versions, which are those numbered up to version.
-func trimChampions(ctx context.Context, b *blob.Bucket, model string, version int64) error {
+// deleteOldChampionRecords deletes old champion records that name deleted versions, which are those numbered up to version.
+func deleteOldChampionRecords(ctx context.Context, b *blob.Bucket, model string, version int64) error {
 	c, err := ChampionChain(b, model)
 	if err != nil {
 		return err
 	}
-	last, serves, err := LastChampion(ctx, c)
+	last, serves, err := LastChampionRecord(ctx, c)
 	if err != nil || serves == nil {
 		return err
 	}
@@ -271,7 +271,7 @@ func trimChampions(ctx context.Context, b *blob.Bucket, model string, version in
 		}
 		end = n
 	}
-	return trim(ctx, b, c, end)
+	return deleteRecordsUpTo(ctx, b, c, end)
 }
 
 // deletedWhy is the reason in a deleted model's last champion record, which is a fence with no champion before it.
@@ -289,7 +289,7 @@ func DeleteModel(ctx context.Context, b *blob.Bucket, model, by string, at time.
 	if err != nil {
 		return err
 	}
-	n, rec, err := lastHistory(ctx, hist)
+	n, rec, err := lastSummaryRecord(ctx, hist)
 	if err != nil && !errors.Is(err, tidemill.ErrCorrupt) {
 		return err
 	}
@@ -297,7 +297,7 @@ func DeleteModel(ctx context.Context, b *blob.Bucket, model, by string, at time.
 	if err != nil {
 		return err
 	}
-	last, serves, err := LastChampion(ctx, champs)
+	last, serves, err := LastChampionRecord(ctx, champs)
 	if err != nil && last == 0 {
 		return err
 	}
@@ -309,14 +309,14 @@ func DeleteModel(ctx context.Context, b *blob.Bucket, model, by string, at time.
 		head = max(head, serves.Version)
 	}
 	at = at.Round(0).UTC()
-	if err := appendHistory(ctx, hist, n+1, historyRecord{Model: model, Last: head, Deleted: true, By: by, At: at}); err != nil {
+	if err := appendSummaryRecord(ctx, hist, n+1, summaryRecord{Model: model, Last: head, Deleted: true, By: by, At: at}); err != nil {
 		return err
 	}
 	err = AppendChampion(ctx, champs, tidemill.Champion{Model: model, Seq: last + 1, Fence: last, Since: 1, Kind: ChampionFence, By: by, Why: deletedWhy, At: at})
 	if err != nil {
 		return err
 	}
-	return removeAll(ctx, b, "models/"+model+"/", hist.Name(n+1), champs.Name(last+1))
+	return deleteBlobsUnder(ctx, b, "models/"+model+"/", hist.Name(n+1), champs.Name(last+1))
 }
 
 // IsModelDeleted reports whether a model without a champion lacks one because it was deleted. c is its champion chain.

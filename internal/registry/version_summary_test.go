@@ -84,7 +84,7 @@ func TestCompact(t *testing.T) {
 	if gone, err := IsModelDeleted(t.Context(), champs); err != nil || !gone {
 		t.Errorf("deleted: %v %v", gone, err)
 	}
-	if _, c, err := LastChampion(t.Context(), champs); err != nil || c != nil {
+	if _, c, err := LastChampionRecord(t.Context(), champs); err != nil || c != nil {
 		t.Errorf("serves: %+v %v", c, err)
 	}
 }

@@ -100,9 +100,9 @@ func (s Set) Check(verb, name string) error {
 	return s.DeniedError(fmt.Sprintf("the right %s:%.200s", verb, name))
 }
 
-// CheckAny returns nil if s has any right with the given verb, whatever its pattern. It is for requests that name no
+// CheckVerbOnAnyName returns nil if s has any right with the given verb, whatever its pattern. It is for requests that name no
 // topic or model.
-func (s Set) CheckAny(verb string) error {
+func (s Set) CheckVerbOnAnyName(verb string) error {
 	if slices.ContainsFunc(s, func(r Right) bool { return r.Verb == verb }) {
 		return nil
 	}

@@ -19,23 +19,23 @@ import (
 // maxPipes is the length of the longest chain of pipes that is traced. It ends the search in a cycle of ended pipes.
 const maxPipes = 64
 
-// Find returns the pipes that replicas must apply to compute the windows of a job, reduced to the columns that the
+// FindPipes returns the pipes that replicas must apply to compute the windows of a job, reduced to the columns that the
 // windows read. schema is that of the job's topic. If the job names stream.follow, the result begins at that topic. It
 // is empty if no label join delays the job's rows, or if no pipes lead from stream.follow to the job's topic.
 //
 // If replicas cannot compute the windows, the error is a *tidemill.InputError that gives the reason.
-func Find(s *tidemill.Spec, schema *arrow.Schema, pipes []wire.PipeStatus) ([]tidemill.PipeStep, error) {
+func FindPipes(s *tidemill.Spec, schema *arrow.Schema, pipes []wire.PipeStatus) ([]tidemill.PipeStep, error) {
 	needed := eventColumns(s, schema)
 	if needed == nil {
 		return nil, nil
 	}
-	chain, err := trace(&s.Stream, pipes)
+	chain, err := tracePipesToTopic(&s.Stream, pipes)
 	if err != nil {
 		return nil, err
 	}
 	steps := make([]tidemill.PipeStep, len(chain))
 	for i := range slices.Backward(chain) {
-		if steps[i], needed, err = reduce(chain[i], needed); err != nil {
+		if steps[i], needed, err = pruneToNeededColumns(chain[i], needed); err != nil {
 			return nil, err
 		}
 	}
@@ -48,7 +48,7 @@ func Apply(s *tidemill.Spec, schema *arrow.Schema, pipes []wire.PipeStatus) *tid
 	if len(s.Stream.Pipes) > 0 {
 		return s
 	}
-	steps, err := Find(s, schema, pipes)
+	steps, err := FindPipes(s, schema, pipes)
 	if err != nil || len(steps) == 0 {
 		return s
 	}
@@ -87,8 +87,8 @@ func eventColumns(s *tidemill.Spec, schema *arrow.Schema) []string {
 	if err != nil || plan == nil { // the check of the spec reports the error
 		return nil
 	}
-	names := slices.Concat(plan.IDColumns(), expr.ReferencedColumns(windowed.RowCondition(s)))
-	for _, f := range append(plan.Needs(), plan.TimeFields()...) {
+	names := slices.Concat(plan.DedupAndUpdateColumns(), expr.ReferencedColumns(windowed.RowCondition(s)))
+	for _, f := range append(plan.Needs(), plan.TimeSourceColumns()...) {
 		names = append(names, f.Name)
 	}
 	return names
@@ -112,8 +112,8 @@ func pipesWritingTo(topic string, pipes []wire.PipeStatus) (writers []*wire.Pipe
 	return writers
 }
 
-// trace returns the pipes from stream.follow, or else from the first label join, to the job's topic.
-func trace(s *tidemill.StreamSpec, pipes []wire.PipeStatus) (chain []*wire.PipeStatus, err error) {
+// tracePipesToTopic returns the pipes from stream.follow, or else from the first label join, to the job's topic.
+func tracePipesToTopic(s *tidemill.StreamSpec, pipes []wire.PipeStatus) (chain []*wire.PipeStatus, err error) {
 	delayed := 0 // number of pipes from the first label join on
 	topic, external := s.Topic, s.Kafka != nil
 	for topic != s.Follow && !external && len(chain) < maxPipes {
@@ -130,7 +130,7 @@ func trace(s *tidemill.StreamSpec, pipes []wire.PipeStatus) (chain []*wire.PipeS
 				"merge the events into one topic first, and join its labels in one pipe", p.Name, writers[1].Name, topic)
 		}
 		chain = slices.Insert(chain, 0, p)
-		if p.Step.Delay > 0 || selectsUpdates(&p.Step) {
+		if p.Step.Delay > 0 || passesOnlyUpdatedRows(&p.Step) {
 			delayed = len(chain)
 		}
 		topic, external = p.Topic, p.Step.Kafka != nil
@@ -144,15 +144,15 @@ func trace(s *tidemill.StreamSpec, pipes []wire.PipeStatus) (chain []*wire.PipeS
 	return nil, nil
 }
 
-// selectsUpdates reports whether a pipe passes on a changed row only when it is updated.
-func selectsUpdates(p *tidemill.PipeStep) bool {
+// passesOnlyUpdatedRows reports whether a pipe passes on a changed row only when it is updated.
+func passesOnlyUpdatedRows(p *tidemill.PipeStep) bool {
 	return p.Kafka != nil && slices.ContainsFunc(expr.ReferencedColumns(p.Where), func(name string) bool { return strings.HasPrefix(name, "before.") })
 }
 
-// reduce returns the part of a pipe that produces the needed columns, and the columns that this part reads.
-func reduce(p *wire.PipeStatus, needed []string) (step tidemill.PipeStep, reads []string, err error) {
+// pruneToNeededColumns returns the part of a pipe that produces the needed columns, and the columns that this part reads.
+func pruneToNeededColumns(p *wire.PipeStatus, needed []string) (step tidemill.PipeStep, reads []string, err error) {
 	all := &p.Step
-	if selectsUpdates(all) {
+	if passesOnlyUpdatedRows(all) {
 		return step, nil, tidemill.Invalid("pipe %s passes a row on only when it is updated, so windows would miss the rows that are still open",
 			"train on Kafka topic "+p.Topic+" itself, with the pipe's condition as the job's where", p.Name)
 	}
@@ -210,15 +210,15 @@ func withComputedTime(step, all *tidemill.PipeStep, reads []string) []string {
 	return append(reads, expr.ReferencedColumns(all.Columns[at].Expr)...)
 }
 
-// CheckLabel returns an error if a pipe computes the job's label from a column, and a window of the job reads that
+// CheckNoLabelLeak returns an error if a pipe computes the job's label from a column, and a window of the job reads that
 // column. The window would then hold the row's own label, and the job could not tell.
-func CheckLabel(s *tidemill.Spec, pipes []wire.PipeStatus) error {
+func CheckNoLabelLeak(s *tidemill.Spec, pipes []wire.PipeStatus) error {
 	if s.Stream.Kafka != nil {
 		return nil
 	}
 	for i := range s.Columns {
 		m := &s.Columns[i]
-		if m.Expr != "" || windowed.OverLabel(s, m) {
+		if m.Expr != "" || windowed.DependsOnLabel(s, m) {
 			continue
 		}
 		measured := *m

@@ -62,8 +62,8 @@ func Dial(addr string, cfg ClientConfig) (*grpc.ClientConn, error) {
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 2 * time.Second},
 			MinConnectTimeout: 3 * time.Second,
 		}),
-		grpc.WithReadBufferSize(ioBuffer(cfg.Protocols)),
-		grpc.WithWriteBufferSize(ioBuffer(cfg.Protocols)),
+		grpc.WithReadBufferSize(ioBufferSize(cfg.Protocols)),
+		grpc.WithWriteBufferSize(ioBufferSize(cfg.Protocols)),
 		grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(0), // never go idle, so that keep-alive detects a lost peer before the next call does
@@ -92,19 +92,19 @@ type clientInterceptor struct {
 
 func (r *clientInterceptor) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	start := time.Now()
-	err := invoke(withProtocols(ctx, r.protocols), method, req, reply, cc, opts...)
+	err := invoke(withProtocolVersions(ctx, r.protocols), method, req, reply, cc, opts...)
 	r.recordMetrics(method, start, err)
 	return FromStatus(err)
 }
 
 func (r *clientInterceptor) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	start := time.Now()
-	cs, err := streamer(withProtocols(ctx, r.protocols), desc, cc, method, opts...)
+	cs, err := streamer(withProtocolVersions(ctx, r.protocols), desc, cc, method, opts...)
 	if err != nil {
 		r.recordMetrics(method, start, err)
 		return nil, FromStatus(err)
 	}
-	return &readingStream{ClientStream: cs, ended: func(err error) { r.recordMetrics(method, start, err) }, single: !desc.ServerStreams}, nil
+	return &endNotifyingStream{ClientStream: cs, ended: func(err error) { r.recordMetrics(method, start, err) }, single: !desc.ServerStreams}, nil
 }
 
 func (r *clientInterceptor) recordMetrics(method string, start time.Time, err error) {
@@ -118,16 +118,16 @@ func (r *clientInterceptor) recordMetrics(method string, start time.Time, err er
 	r.metrics.Call(method, code, time.Since(start))
 }
 
-// readingStream is a client stream that runs a callback exactly once when the call ends: on the first error from
+// endNotifyingStream is a client stream that runs a callback exactly once when the call ends: on the first error from
 // RecvMsg, or after the response of a call that has only one response. As gRPC requires, only one goroutine at a time
 // may call RecvMsg.
-type readingStream struct {
+type endNotifyingStream struct {
 	grpc.ClientStream
 	ended  func(error)
 	single bool
 }
 
-func (s *readingStream) RecvMsg(m any) error {
+func (s *endNotifyingStream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	if (err != nil || s.single) && s.ended != nil {
 		s.ended(err)
@@ -136,10 +136,10 @@ func (s *readingStream) RecvMsg(m any) error {
 	return FromStatus(err)
 }
 
-func (s *readingStream) SendMsg(m any) error { return FromStatus(s.ClientStream.SendMsg(m)) }
-func (s *readingStream) CloseSend() error    { return FromStatus(s.ClientStream.CloseSend()) }
+func (s *endNotifyingStream) SendMsg(m any) error { return FromStatus(s.ClientStream.SendMsg(m)) }
+func (s *endNotifyingStream) CloseSend() error    { return FromStatus(s.ClientStream.CloseSend()) }
 
-func (s *readingStream) Header() (metadata.MD, error) {
+func (s *endNotifyingStream) Header() (metadata.MD, error) {
 	md, err := s.ClientStream.Header()
 	return md, FromStatus(err)
 }

@@ -21,8 +21,8 @@ type ZeroCopyOutgoing struct {
 	Done    func()
 }
 
-// Encoded is an outgoing message that is already encoded.
-type Encoded []byte
+// EncodedMessage is an outgoing message that is already encoded.
+type EncodedMessage []byte
 
 // ZeroCopyIncoming is the destination for an incoming message that is decoded without copying. The message's byte fields may point
 // into the receive buffer, and are valid until Free is called.
@@ -58,7 +58,7 @@ func (r *RawIncoming) Free() {
 	}
 }
 
-// codec is gRPC's protobuf codec, extended by ZeroCopyOutgoing, Encoded, Held and RawIncoming, which are ordinary messages on the
+// codec is gRPC's protobuf codec, extended by ZeroCopyOutgoing, EncodedMessage, Held and RawIncoming, which are ordinary messages on the
 // wire. These types avoid the extra copy that gRPC's own codec makes on each side, and an allocation on one side.
 type codec struct{ encoding.CodecV2 }
 
@@ -66,7 +66,7 @@ func newCodec() codec { return codec{encoding.GetCodecV2(proto.Name)} }
 
 // Marshal implements encoding.CodecV2.
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
-	if b, ok := v.(Encoded); ok {
+	if b, ok := v.(EncodedMessage); ok {
 		return mem.BufferSlice{mem.SliceBuffer(b)}, nil
 	}
 	l, ok := v.(*ZeroCopyOutgoing)

@@ -142,7 +142,7 @@ func FromStatus(err error) error {
 	if !ok || st.Code() == codes.OK {
 		return err
 	}
-	e := &Error{Kind: byCode[st.Code()], Code: st.Code(), Message: redact(st.Message())}
+	e := &Error{Kind: byCode[st.Code()], Code: st.Code(), Message: redactAddresses(st.Message())}
 	if e.Message == "" {
 		e.Message = strings.ToLower(st.Code().String())
 	}
@@ -194,12 +194,12 @@ func publicErrorText(err error) string {
 	// Keep the text of ErrCorrupt in the message. When another process reports a failure, the trainer looks for that
 	// text to recognize a damaged snapshot.
 	if !errors.Is(err, tidemill.ErrCorrupt) {
-		msg = errtext.WithoutKind(msg)
+		msg = errtext.StripErrorKinds(msg)
 	}
-	return truncate(redact(strings.ToValidUTF8(msg, "\uFFFD")))
+	return truncateErrorText(redactAddresses(strings.ToValidUTF8(msg, "\uFFFD")))
 }
 
-func truncate(s string) string {
+func truncateErrorText(s string) string {
 	if utf8.RuneCountInString(s) <= maxMessage {
 		return s
 	}
@@ -216,8 +216,8 @@ var (
 
 const hidden = "(address)"
 
-// redact removes network addresses from a message.
-func redact(s string) string {
+// redactAddresses removes network addresses from a message.
+func redactAddresses(s string) string {
 	s = ipv4.ReplaceAllStringFunc(s, func(m string) string {
 		host, _, _ := strings.Cut(m, ":")
 		if _, err := netip.ParseAddr(host); err != nil {

@@ -112,7 +112,7 @@ func TestRedact(t *testing.T) {
 		"peer ::1: gone, [2001:db8::1]: gone":                          "peer (address): gone, (address): gone",
 		"00:1b:44:11:3a:b7 is a card, not in the list a:b:c:d:e:f:g:h": "00:1b:44:11:3a:b7 is a card, not in the list a:b:c:d:e:f:g:h",
 	} {
-		if got := redact(in); got != want {
+		if got := redactAddresses(in); got != want {
 			t.Errorf("%q\n became %q\n    want %q", in, got, want)
 		}
 	}
@@ -191,5 +191,5 @@ func sentText(err error) string {
 	if errors.Is(err, tidemill.ErrCorrupt) {
 		return err.Error()
 	}
-	return errtext.WithoutKind(err.Error())
+	return errtext.StripErrorKinds(err.Error())
 }

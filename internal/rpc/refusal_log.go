@@ -11,13 +11,13 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// loggingCredentials are server credentials that log failed handshakes.
-type loggingCredentials struct {
+// handshakeLoggingCredentials are server credentials that log failed handshakes.
+type handshakeLoggingCredentials struct {
 	credentials.TransportCredentials
 	refusals *refusalLogger
 }
 
-func (w *loggingCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (w *handshakeLoggingCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	c, info, err := w.TransportCredentials.ServerHandshake(conn)
 	if err != nil {
 		w.refusals.logRefusal(err)
@@ -25,8 +25,8 @@ func (w *loggingCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentia
 	return c, info, err
 }
 
-func (w *loggingCredentials) Clone() credentials.TransportCredentials {
-	return &loggingCredentials{w.TransportCredentials.Clone(), w.refusals}
+func (w *handshakeLoggingCredentials) Clone() credentials.TransportCredentials {
+	return &handshakeLoggingCredentials{w.TransportCredentials.Clone(), w.refusals}
 }
 
 // refusalLogger logs why connections were refused. It logs each reason at most once a minute, so that a client that keeps
@@ -43,7 +43,7 @@ const (
 	maxReasons    = 64
 )
 
-func newRefusals(l *slog.Logger) *refusalLogger {
+func newRefusalLogger(l *slog.Logger) *refusalLogger {
 	if l == nil {
 		l = slog.New(slog.DiscardHandler)
 	}
@@ -56,7 +56,7 @@ func (r *refusalLogger) logRefusal(err error) {
 	}
 	why := explainHandshakeError(err)
 	if why == "" {
-		why = redact(err.Error())
+		why = redactAddresses(err.Error())
 	}
 	now := time.Now()
 	r.mu.Lock()

@@ -32,12 +32,12 @@ type RequestMemory struct {
 	held  atomic.Int64
 
 	mu    sync.Mutex
-	conns map[*bodyConn]struct{}
+	conns map[*meteredConn]struct{}
 }
 
-// NewBodies returns a RequestMemory that lets requests use the given number of bytes in total.
-func NewBodies(most int64) *RequestMemory {
-	return &RequestMemory{limit: most, conns: map[*bodyConn]struct{}{}}
+// NewRequestMemory returns a RequestMemory that lets requests use the given number of bytes in total.
+func NewRequestMemory(most int64) *RequestMemory {
+	return &RequestMemory{limit: most, conns: map[*meteredConn]struct{}{}}
 }
 
 // BytesInUse returns the number of bytes in use.
@@ -65,7 +65,7 @@ func (b *RequestMemory) Add(n int64) error {
 // abortSlow aborts the messages that arrive more slowly than BodyRate.
 func (b *RequestMemory) abortSlow() {
 	b.mu.Lock()
-	all := make([]*bodyConn, 0, len(b.conns))
+	all := make([]*meteredConn, 0, len(b.conns))
 	for c := range b.conns {
 		all = append(all, c)
 	}
@@ -79,27 +79,27 @@ func (b *RequestMemory) abortSlow() {
 }
 
 // Listen wraps lis so that the bytes received on its connections are counted.
-func (b *RequestMemory) Listen(lis net.Listener) net.Listener { return &bodyListener{lis, b} }
+func (b *RequestMemory) Listen(lis net.Listener) net.Listener { return &meteredListener{lis, b} }
 
-type bodyListener struct {
+type meteredListener struct {
 	net.Listener
 	b *RequestMemory
 }
 
-func (l *bodyListener) Accept() (net.Conn, error) {
+func (l *meteredListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	c := &bodyConn{Conn: conn, b: l.b}
+	c := &meteredConn{Conn: conn, b: l.b}
 	l.b.mu.Lock()
 	l.b.conns[c] = struct{}{}
 	l.b.mu.Unlock()
 	return c, nil
 }
 
-// bodyConn is a connection that counts the received bytes which are not yet part of a complete message.
-type bodyConn struct {
+// meteredConn is a connection that counts the received bytes which are not yet part of a complete message.
+type meteredConn struct {
 	net.Conn
 	b *RequestMemory
 
@@ -109,20 +109,20 @@ type bodyConn struct {
 	held     int64          // received bytes not yet attributed to a complete message
 }
 
-// bodyAddr is a peer address that links a call to its connection.
-type bodyAddr struct {
+// meteredConnAddr is a peer address that links a call to its connection.
+type meteredConnAddr struct {
 	net.Addr
-	conn *bodyConn
+	conn *meteredConn
 }
 
 // Connection returns a value that identifies the connection.
-func (a bodyAddr) Connection() any { return a.conn }
+func (a meteredConnAddr) Connection() any { return a.conn }
 
-// RemoteAddr returns a bodyAddr, which gRPC passes to handlers as the peer's address.
-func (c *bodyConn) RemoteAddr() net.Addr { return bodyAddr{c.Conn.RemoteAddr(), c} }
+// RemoteAddr returns a meteredConnAddr, which gRPC passes to handlers as the peer's address.
+func (c *meteredConn) RemoteAddr() net.Addr { return meteredConnAddr{c.Conn.RemoteAddr(), c} }
 
 // Read implements net.Conn.
-func (c *bodyConn) Read(p []byte) (int, error) {
+func (c *meteredConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n <= 0 {
 		return n, err
@@ -145,7 +145,7 @@ func (c *bodyConn) Read(p []byte) (int, error) {
 }
 
 // Close implements net.Conn.
-func (c *bodyConn) Close() error {
+func (c *meteredConn) Close() error {
 	c.b.mu.Lock()
 	delete(c.b.conns, c)
 	c.b.mu.Unlock()
@@ -156,7 +156,7 @@ func (c *bodyConn) Close() error {
 }
 
 // release subtracts n bytes from the counts. The caller holds mu.
-func (c *bodyConn) release(n int64) {
+func (c *meteredConn) release(n int64) {
 	c.held -= n
 	c.b.held.Add(-n)
 }
@@ -164,7 +164,7 @@ func (c *bodyConn) release(n int64) {
 // abortWaitingCalls aborts each call that is waiting for a message and for which f returns true. The bytes of the aborted calls are
 // removed from the connection's count before the client sees the refusal, so that they do not cause its next call to be
 // refused too.
-func (c *bodyConn) abortWaitingCalls(f func(*meteredCall) bool) {
+func (c *meteredConn) abortWaitingCalls(f func(*meteredCall) bool) {
 	c.mu.Lock()
 	var cut []*meteredCall
 	c.readings = slices.DeleteFunc(c.readings, func(r *meteredCall) bool {
@@ -190,7 +190,7 @@ type statusWriter interface{ WriteStatus(*status.Status) error }
 // A meteredCall holds the state of one gRPC call whose incoming messages count against the memory limit.
 type meteredCall struct {
 	call statusWriter
-	conn *bodyConn
+	conn *meteredConn
 	cut  atomic.Bool
 
 	// These fields describe the message that is being received.
@@ -206,7 +206,7 @@ func newMeteredCall(ctx context.Context) *meteredCall {
 	if !ok {
 		return nil
 	}
-	addr, ok := p.Addr.(bodyAddr)
+	addr, ok := p.Addr.(meteredConnAddr)
 	if !ok {
 		return nil
 	}
@@ -305,7 +305,7 @@ func MeteredService(d *grpc.ServiceDesc) *grpc.ServiceDesc {
 			if r == nil {
 				return handle(srv, stream)
 			}
-			s := &countedStream{ServerStream: stream, r: r}
+			s := &meteredStream{ServerStream: stream, r: r}
 			defer func() { r.conn.b.held.Add(-s.held) }()
 			return handle(srv, s)
 		}
@@ -313,14 +313,14 @@ func MeteredService(d *grpc.ServiceDesc) *grpc.ServiceDesc {
 	return &out
 }
 
-// countedStream counts a stream's most recent message, and releases it when the next one is requested.
-type countedStream struct {
+// meteredStream counts a stream's most recent message, and releases it when the next one is requested.
+type meteredStream struct {
 	grpc.ServerStream
 	r    *meteredCall
 	held int64
 }
 
-func (s *countedStream) RecvMsg(m any) (err error) {
+func (s *meteredStream) RecvMsg(m any) (err error) {
 	s.r.conn.b.held.Add(-s.held)
 	s.held, err = s.r.receive(m, s.ServerStream.RecvMsg)
 	return err

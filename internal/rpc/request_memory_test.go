@@ -22,8 +22,8 @@ func (a *fakeCall) WriteStatus(s *status.Status) error {
 
 // A stalled message keeps its memory until another request needs it, and is then aborted.
 func TestStalledMessagesGiveWay(t *testing.T) {
-	b := NewBodies(1 << 20)
-	c := &bodyConn{b: b}
+	b := NewRequestMemory(1 << 20)
+	c := &meteredConn{b: b}
 	b.conns[c] = struct{}{}
 	call := &fakeCall{with: make(chan *status.Status, 1)}
 	r := &meteredCall{call: call, conn: c}
@@ -66,8 +66,8 @@ func (endless) Read(p []byte) (int, error) { return len(p), nil }
 // A client may make its next call as soon as it receives a refusal, before the refused call's handler has run again.
 // The new call must not be refused for the old call's bytes.
 func TestTheCallAfterARefusalIsNotRefusedForIt(t *testing.T) {
-	b := NewBodies(1 << 20)
-	c := &bodyConn{Conn: endless{}, b: b}
+	b := NewRequestMemory(1 << 20)
+	c := &meteredConn{Conn: endless{}, b: b}
 	b.conns[c] = struct{}{}
 	come := func(n int) {
 		if _, err := c.Read(make([]byte, n)); err != nil {

@@ -20,28 +20,28 @@ type Limit interface {
 	Reply(m any) error
 }
 
-// limitedStream applies a Limit to a streaming call.
-type limitedStream struct {
+// rightsFilteredStream applies a Limit to a streaming call.
+type rightsFilteredStream struct {
 	grpc.ServerStream
 	limit Limit
 }
 
-func (s limitedStream) RecvMsg(m any) error {
+func (s rightsFilteredStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
 	return s.limit.Request(m)
 }
 
-func (s limitedStream) SendMsg(m any) error {
+func (s rightsFilteredStream) SendMsg(m any) error {
 	if err := s.limit.Reply(m); err != nil {
 		return err
 	}
 	return s.ServerStream.SendMsg(m)
 }
 
-// limitedHandler applies a Limit to a unary call.
-func limitedHandler(handler grpc.UnaryHandler, limit Limit) grpc.UnaryHandler {
+// rightsFilteredHandler applies a Limit to a unary call.
+func rightsFilteredHandler(handler grpc.UnaryHandler, limit Limit) grpc.UnaryHandler {
 	return func(ctx context.Context, req any) (any, error) {
 		if err := limit.Request(req); err != nil {
 			return nil, err
@@ -64,8 +64,8 @@ func PeerTLS(ctx context.Context) *tls.ConnectionState {
 	return nil
 }
 
-// StateRights returns the rights in the verified certificate of a connection's peer; state is nil for plain text.
-func StateRights(state *tls.ConnectionState) rights.Set {
+// RightsFromTLSState returns the rights in the verified certificate of a connection's peer; state is nil for plain text.
+func RightsFromTLSState(state *tls.ConnectionState) rights.Set {
 	if state == nil || len(state.VerifiedChains) == 0 {
 		return nil
 	}

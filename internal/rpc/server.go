@@ -34,8 +34,8 @@ type Metrics interface {
 	Call(method string, code codes.Code, took time.Duration)
 }
 
-// Finished is a call that has ended.
-type Finished struct {
+// FinishedCall is a call that has ended.
+type FinishedCall struct {
 	Method string
 	// Request is the caller's first message. It is nil if a streaming call ended before one was read.
 	Request any
@@ -50,7 +50,7 @@ type ServerConfig struct {
 	// Credentials come from Security.ServerCredentials. Nil means plain text.
 	Credentials credentials.TransportCredentials
 	// Authorize is called before each call, with the peer in ctx and the full method name ("/package.Service/Method").
-	// If it is nil, all calls are refused. It is usually Policy.Authorize.
+	// If it is nil, all calls are refused. It is usually RolePolicy.Authorize.
 	Authorize func(ctx context.Context, fullMethod string) error
 	// Limit, if set, is called for each call that Authorize refuses. It returns that refusal, or a Limit under which
 	// the call may proceed.
@@ -65,7 +65,7 @@ type ServerConfig struct {
 	// cancel the context that it passes to that function.
 	Attend func(ctx context.Context, fullMethod string, answer func(context.Context) (any, error)) (any, error)
 	// Done, if set, is called after each call, including refused ones. It must not keep the messages.
-	Done func(ctx context.Context, call Finished)
+	Done func(ctx context.Context, call FinishedCall)
 	// Protocols are the versions of the cluster protocol that this process supports. Callers that support none of them
 	// are refused with tidemill.ErrInvalid. The zero value turns the check off.
 	Protocols tidemill.Protocols
@@ -103,10 +103,10 @@ func NewServer(cfg ServerConfig) *grpc.Server {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.UnaryInterceptor(g.unary),
 		grpc.StreamInterceptor(g.stream),
-		grpc.ReadBufferSize(ioBuffer(cfg.Protocols)),
-		grpc.WriteBufferSize(ioBuffer(cfg.Protocols)),
+		grpc.ReadBufferSize(ioBufferSize(cfg.Protocols)),
+		grpc.WriteBufferSize(ioBufferSize(cfg.Protocols)),
 		grpc.WaitForHandlers(true),
-		experimental.BufferPool(bufferPool), // a server's default pool is not affected by KeepBuffers
+		experimental.BufferPool(bufferPool), // a server's default pool is not affected by EnableBufferReuse
 		grpc.ForceServerCodecV2(newCodec()),
 		//nolint:staticcheck // the replacement for this deprecated option is process-wide and needs an init function
 		grpc.RPCDecompressor(deflate{cfg.MaxMessage}),
@@ -132,7 +132,7 @@ type serverInterceptor struct{ cfg ServerConfig }
 func (g *serverInterceptor) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
 	start := time.Now()
 	defer func() { err = g.finishWithStatus(ctx, info.FullMethod, start, recover(), err) }()
-	call := Finished{Method: info.FullMethod, Request: req, Err: errPanicked}
+	call := FinishedCall{Method: info.FullMethod, Request: req, Err: errPanicked}
 	defer g.reportFinished(ctx, &call, start)
 	if resp, call.Err = g.authorizeAndHandle(ctx, req, info, handler); call.Err == nil {
 		call.Reply = resp
@@ -143,7 +143,7 @@ func (g *serverInterceptor) unary(ctx context.Context, req any, info *grpc.Unary
 // errPanicked is the outcome of a call whose handler panicked.
 var errPanicked = errors.New(internal)
 
-func (g *serverInterceptor) reportFinished(ctx context.Context, call *Finished, start time.Time) {
+func (g *serverInterceptor) reportFinished(ctx context.Context, call *FinishedCall, start time.Time) {
 	if g.cfg.Done != nil {
 		call.Took = time.Since(start)
 		g.cfg.Done(ctx, *call)
@@ -156,7 +156,7 @@ func (g *serverInterceptor) authorizeAndHandle(ctx context.Context, req any, inf
 		return nil, err
 	}
 	if limit != nil {
-		handler = limitedHandler(handler, limit)
+		handler = rightsFilteredHandler(handler, limit)
 	}
 	if g.cfg.Attend != nil {
 		return g.cfg.Attend(ctx, info.FullMethod, func(ctx context.Context) (any, error) { return handler(ctx, req) })
@@ -167,8 +167,8 @@ func (g *serverInterceptor) authorizeAndHandle(ctx context.Context, req any, inf
 func (g *serverInterceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 	start := time.Now()
 	defer func() { err = g.finishWithStatus(ss.Context(), info.FullMethod, start, recover(), err) }()
-	recorded := &recordedStream{ServerStream: ss}
-	call := Finished{Method: info.FullMethod, Err: errPanicked}
+	recorded := &firstMessageRecorder{ServerStream: ss}
+	call := FinishedCall{Method: info.FullMethod, Err: errPanicked}
 	defer func() {
 		if first := recorded.first.Load(); first != nil {
 			call.Request = *first
@@ -180,20 +180,20 @@ func (g *serverInterceptor) stream(srv any, ss grpc.ServerStream, info *grpc.Str
 	case err != nil:
 		call.Err = err
 	case limit != nil:
-		call.Err = handler(srv, limitedStream{recorded, limit})
+		call.Err = handler(srv, rightsFilteredStream{recorded, limit})
 	default:
 		call.Err = handler(srv, recorded)
 	}
 	return call.Err
 }
 
-// recordedStream keeps the first message that it receives.
-type recordedStream struct {
+// firstMessageRecorder keeps the first message that it receives.
+type firstMessageRecorder struct {
 	grpc.ServerStream
 	first atomic.Pointer[any] // atomic, because a handler may receive in a goroutine that outlives it
 }
 
-func (s *recordedStream) RecvMsg(m any) error {
+func (s *firstMessageRecorder) RecvMsg(m any) error {
 	err := s.ServerStream.RecvMsg(m)
 	if err == nil && s.first.Load() == nil {
 		first := m

@@ -197,12 +197,12 @@ func TestNobodyUnlessAllowed(t *testing.T) {
 		ok        bool
 	}{
 		"nothing said":       {nil, false},
-		"another method":     {Policy{Allow: map[string][]string{"/grpc.health.v1.Health/Watch": {Anyone}}, Plain: true}.Authorize, false},
-		"the method":         {Policy{Allow: map[string][]string{checkMethod: {Anyone}}}.Authorize, true},
-		"the service":        {Policy{Allow: map[string][]string{"/grpc.health.v1.Health/": {Anyone}}}.Authorize, false},
-		"a role, plain":      {Policy{Allow: map[string][]string{checkMethod: {"ps"}}}.Authorize, false},
-		"a role, any plain":  {Policy{Allow: map[string][]string{checkMethod: {"ps"}}, Plain: true}.Authorize, true},
-		"no role, any plain": {Policy{Allow: map[string][]string{checkMethod: {}}, Plain: true}.Authorize, true},
+		"another method":     {RolePolicy{Allow: map[string][]string{"/grpc.health.v1.Health/Watch": {Anyone}}, Plain: true}.Authorize, false},
+		"the method":         {RolePolicy{Allow: map[string][]string{checkMethod: {Anyone}}}.Authorize, true},
+		"the service":        {RolePolicy{Allow: map[string][]string{"/grpc.health.v1.Health/": {Anyone}}}.Authorize, false},
+		"a role, plain":      {RolePolicy{Allow: map[string][]string{checkMethod: {"ps"}}}.Authorize, false},
+		"a role, any plain":  {RolePolicy{Allow: map[string][]string{checkMethod: {"ps"}}, Plain: true}.Authorize, true},
+		"no role, any plain": {RolePolicy{Allow: map[string][]string{checkMethod: {}}, Plain: true}.Authorize, true},
 	} {
 		addr, _, _ := run(t, fine, ServerConfig{Authorize: c.authorize})
 		err := callCheck(dial(t, addr, ClientConfig{WaitForReady: true}), "")

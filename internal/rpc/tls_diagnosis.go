@@ -31,7 +31,7 @@ func (s Security) ReadOwnCert() (CertInfo, bool, error) {
 	if err := s.Validate(); err != nil || s.Cert == "" {
 		return CertInfo{}, false, err
 	}
-	m, err := newFiles(s).currentCerts()
+	m, err := newCertLoader(s).currentCerts()
 	if err != nil {
 		return CertInfo{}, false, err
 	}
@@ -43,14 +43,14 @@ func (s Security) ReadOwnCert() (CertInfo, bool, error) {
 	return CertInfo{Roles: certRoles(leaf), Rights: rights.FromURIs(leaf.URIs), Hosts: hosts, Expires: leaf.NotAfter, Raw: leaf.Raw}, true, nil
 }
 
-// CheckOwn reads the files and returns an error if peers would refuse the certificate at time now. That is the case if
+// CheckOwnCert reads the files and returns an error if peers would refuse the certificate at time now. That is the case if
 // it has expired or is not valid yet, is not signed by an authority in --tls-ca, or lacks one of the given hosts or
 // roles. hosts and roles may be empty; a client needs neither.
-func (s Security) CheckOwn(now time.Time, hosts, roles []string) error {
+func (s Security) CheckOwnCert(now time.Time, hosts, roles []string) error {
 	if err := s.Validate(); err != nil || s.Cert == "" {
 		return err
 	}
-	m, err := newFiles(s).currentCerts()
+	m, err := newCertLoader(s).currentCerts()
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (s Security) CheckOwn(now time.Time, hosts, roles []string) error {
 		if err := leaf.VerifyHostname(h); err != nil {
 			own, _, _ := s.ReadOwnCert()
 			return tidemill.Invalid("others would dial this node as %s, and the certificate of --tls-cert is for %s",
-				"make one with: tidemill certs --host "+h+", or --advertise a host that it names", h, orNone(own.Hosts))
+				"make one with: tidemill certs --host "+h+", or --advertise a host that it names", h, joinHostsOrNone(own.Hosts))
 		}
 	}
 	have := certRoles(leaf)
@@ -91,7 +91,7 @@ func (s Security) CheckOwn(now time.Time, hosts, roles []string) error {
 	return nil
 }
 
-func orNone(hosts []string) string {
+func joinHostsOrNone(hosts []string) string {
 	if len(hosts) == 0 {
 		return "no host"
 	}
@@ -156,7 +156,7 @@ func explainHandshakeError(err error) string {
 	case errors.As(err, &unknown):
 		return "the other side's certificate was signed by an authority that is not among those of --tls-ca"
 	case errors.As(err, &host):
-		return "the other side's certificate is for other hosts than the one dialled: " + orNone(certHosts(host.Certificate))
+		return "the other side's certificate is for other hosts than the one dialled: " + joinHostsOrNone(certHosts(host.Certificate))
 	case errors.As(err, &header):
 		return "the other side speaks plain text, not TLS"
 	case errors.As(err, &alert) && alert.Op == "remote error": // crypto/tls does not export its alert type, so match the text

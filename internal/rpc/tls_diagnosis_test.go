@@ -29,7 +29,7 @@ func issued(t *testing.T, dir, name string, from time.Time, hosts []string, role
 	return certs(dir, name)
 }
 
-// CheckOwn reports at startup each problem for which peers would refuse the certificate, with a remedy.
+// CheckOwnCert reports at startup each problem for which peers would refuse the certificate, with a remedy.
 func TestCheckOwn(t *testing.T) {
 	dir, other := devCA(t), devCA(t)
 	now := time.Now()
@@ -56,7 +56,7 @@ func TestCheckOwn(t *testing.T) {
 		"wrong address": {certs(dir, "ps"), []string{"10.0.0.10"}, nil, "dial this node as 10.0.0.10"},
 		"wrong role":    {certs(dir, "ps"), nil, []string{"ps", "worker"}, "this node has role worker, and the certificate of --tls-cert is for ps"},
 	} {
-		err := c.sec.CheckOwn(now, c.hosts, c.roles)
+		err := c.sec.CheckOwnCert(now, c.hosts, c.roles)
 		if (err == nil) != (c.text == "") || err != nil && (!errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), c.text)) {
 			t.Errorf("%s: %v, want %q", name, err, c.text)
 		}
@@ -180,7 +180,7 @@ func until(t *testing.T, what string, holds func() bool) {
 
 func TestRefusalsAreSaidOnce(t *testing.T) {
 	var log bytes.Buffer
-	r := newRefusals(slog.New(slog.NewTextHandler(&log, nil)))
+	r := newRefusalLogger(slog.New(slog.NewTextHandler(&log, nil)))
 	for i := range 1000 {
 		r.logRefusal(fmt.Errorf("reason %d", i%2))
 	}
@@ -262,7 +262,7 @@ func TestCARotation(t *testing.T) {
 func TestReplacedByExpired(t *testing.T) {
 	dir := devCA(t)
 	old := issued(t, dir, "old", time.Now().Add(-48*time.Hour), nil, "ps")
-	f := newFiles(certs(dir, "ps"))
+	f := newCertLoader(certs(dir, "ps"))
 	first, err := f.currentCerts()
 	if err != nil {
 		t.Fatal(err)
@@ -290,7 +290,7 @@ func TestMakeCerts(t *testing.T) {
 	if err != nil || !ok || strings.Join(own.Roles, " ") != "ps worker" || !strings.Contains(strings.Join(own.Hosts, " "), "10.0.0.7") {
 		t.Errorf("%+v, %v, %v", own, ok, err)
 	}
-	if err := certs(dir, "host7").CheckOwn(time.Now(), []string{"h7"}, []string{"worker"}); err != nil {
+	if err := certs(dir, "host7").CheckOwnCert(time.Now(), []string{"h7"}, []string{"worker"}); err != nil {
 		t.Error(err)
 	}
 	before, err := os.ReadDir(dir)

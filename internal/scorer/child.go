@@ -41,9 +41,9 @@ type child struct {
 	sets  map[uint64][][]float32
 }
 
-// Serve answers requests on every lane (a socket to the parent process) until the parent has closed all of them. It
+// ServeParent answers requests on every lane (a socket to the parent process) until the parent has closed all of them. It
 // returns the errors of lanes that ended for any other reason.
-func Serve(lanes []io.ReadWriteCloser, compile Compile) error {
+func ServeParent(lanes []io.ReadWriteCloser, compile Compile) error {
 	c := &child{compile: compile, sets: map[uint64][][]float32{}}
 	errs := make(chan error, len(lanes))
 	for _, l := range lanes {
@@ -65,9 +65,9 @@ func Serve(lanes []io.ReadWriteCloser, compile Compile) error {
 func (c *child) serve(lane io.ReadWriter) error {
 	r := &reader{r: bufio.NewReaderSize(lane, 1<<16)}
 	w := &writer{w: bufio.NewWriterSize(lane, 1<<16)}
-	l := &laneState{c: c}
+	l := &socketState{c: c}
 	for {
-		op, err := r.begin()
+		op, err := r.readMessageKind()
 		if err != nil {
 			if errors.Is(err, io.EOF) {
 				return nil
@@ -86,7 +86,7 @@ func (c *child) serve(lane io.ReadWriter) error {
 			c.mu.Unlock()
 			w.byte(answerOK)
 		case opPredict, opEvaluate:
-			l.score(r, w, op)
+			l.answerScoreRequest(r, w, op)
 		default:
 			return fmt.Errorf("%w: kind %d", errFrame, op)
 		}
@@ -101,8 +101,8 @@ func (c *child) serve(lane io.ReadWriter) error {
 
 // compileModel handles opCompile: it builds the model and replies with its modelInfo.
 func (c *child) compileModel(r *reader, w *writer) {
-	text := r.blob("JSON", maxJSON)
-	graph := r.blob("graph", maxGraph)
+	text := r.readOwnedBytes("JSON", maxJSON)
+	graph := r.readOwnedBytes("graph", maxGraph)
 	if r.err != nil {
 		return
 	}
@@ -176,8 +176,8 @@ func (c *child) storeDenseTensors(r *reader, w *writer) {
 	w.byte(answerOK)
 }
 
-// laneState holds the engine.Stepper and the buffers that the child uses for the requests of one socket.
-type laneState struct {
+// socketState holds the engine.Stepper and the buffers that the child uses for the requests of one socket.
+type socketState struct {
 	c     *child
 	model engine.Model // the model from which the Stepper was created
 	step  engine.Stepper
@@ -185,7 +185,7 @@ type laneState struct {
 	preds []float32
 }
 
-func (l *laneState) score(r *reader, w *writer, op byte) {
+func (l *socketState) answerScoreRequest(r *reader, w *writer, op byte) {
 	l.c.mu.RLock()
 	m, f := l.c.model, l.c.info
 	l.c.mu.RUnlock()
@@ -211,7 +211,7 @@ func (l *laneState) score(r *reader, w *writer, op byte) {
 	}
 }
 
-func (l *laneState) compute(m engine.Model, f modelInfo, op byte) (losses []float32, err error) {
+func (l *socketState) compute(m engine.Model, f modelInfo, op byte) (losses []float32, err error) {
 	defer recoverError(&err)
 	l.c.mu.RLock()
 	set, ok := l.c.sets[l.req.set]

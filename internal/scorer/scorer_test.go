@@ -53,7 +53,7 @@ func beChild(how string, args []string) int {
 		err = Limit(int64(flag("--memory")))
 	}
 	if err == nil {
-		err = Serve(lanes, func(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error) {
+		err = ServeParent(lanes, func(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error) {
 			if how == "dies" {
 				_, _ = os.Stderr.WriteString("the library is not well\n")
 				os.Exit(7)
@@ -470,7 +470,7 @@ func FuzzAnswer(f *testing.F) {
 		r := &reader{r: bufio.NewReader(bytes.NewReader(data))}
 		dst := make([]float32, 2)
 		if broken, err := r.readReplyStatus(); err == nil && !broken {
-			readExactly(r, dst, "predictions")
+			readArrayOfLength(r, dst, "predictions")
 		}
 	})
 }

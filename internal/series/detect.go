@@ -34,7 +34,7 @@ type Column struct {
 // Table holds the labelled rows in which Find looks for series.
 type Table struct {
 	Times   []int64 // in Unix milliseconds
-	Clock   *zone.Clock
+	Clock   *zone.Converter
 	Columns []Column
 }
 
@@ -107,7 +107,7 @@ type keySearch struct {
 func (t *Table) newKeySearch(step tidemill.Span) *keySearch {
 	s := &keySearch{order: make([]int, len(t.Times)), steps: make([]int64, len(t.Times)), last: map[uint64]int64{}}
 	for i, ms := range t.Times {
-		s.order[i], s.steps[i] = i, stepOf(step, ToLocalMillis(t.Clock, ms))
+		s.order[i], s.steps[i] = i, stepNumberAt(step, ToLocalMillis(t.Clock, ms))
 	}
 	slices.SortStableFunc(s.order, func(a, b int) int { return cmp.Compare(s.steps[a], s.steps[b]) })
 	return s
@@ -139,15 +139,15 @@ func (s *keySearch) scoreKey(key []Column) (regular float64, series int) {
 	return float64(next) / float64(len(s.order)), len(s.last)
 }
 
-// CheckKey returns the series that all of the table's columns identify, and whether each has one row per step.
-func (t *Table) CheckKey(step tidemill.Span) (Detection, bool) {
+// CheckSeriesKey returns the series that all of the table's columns identify, and whether each has one row per step.
+func (t *Table) CheckSeriesKey(step tidemill.Span) (Detection, bool) {
 	regular, series := t.newKeySearch(step).scoreKey(t.Columns)
 	return Detection{By: columnNames(t.Columns), Series: series, Regular: regular >= leastRegular}, regular >= 0
 }
 
-// FindKey returns the smallest key under which the table holds regular series. If there is none, it returns the key
+// FindSeriesKey returns the smallest key under which the table holds regular series. If there is none, it returns the key
 // that comes closest, and reports whether that key is worth a mention.
-func (t *Table) FindKey(step tidemill.Span) (Detection, bool) {
+func (t *Table) FindSeriesKey(step tidemill.Span) (Detection, bool) {
 	s := t.newKeySearch(step)
 	columns := t.candidateKeyColumns(len(slices.Compact(slices.Sorted(slices.Values(s.steps)))))
 	var found Detection
@@ -163,7 +163,7 @@ func (t *Table) FindKey(step tidemill.Span) (Detection, bool) {
 			}
 			regular, series := s.scoreKey(key)
 			if regular > best {
-				best, found = regular, Detection{By: t.inOrder(key), Series: series, Regular: regular >= leastRegular}
+				best, found = regular, Detection{By: t.namesInTableOrder(key), Series: series, Regular: regular >= leastRegular}
 			}
 			// A further column can only split series, so it helps only a key with repeats.
 			for k := next; regular < 0 && k < len(columns); k++ {
@@ -190,8 +190,8 @@ func (t *Table) candidateKeyColumns(steps int) []Column {
 	return columns[:min(len(columns), mostColumns)]
 }
 
-// inOrder returns the names of a key's columns in the table's order.
-func (t *Table) inOrder(key []Column) []string {
+// namesInTableOrder returns the names of a key's columns in the table's order.
+func (t *Table) namesInTableOrder(key []Column) []string {
 	in := columnNames(key)
 	out := slices.DeleteFunc(columnNames(t.Columns), func(name string) bool { return !slices.Contains(in, name) })
 	if len(out) == 0 {

@@ -36,23 +36,23 @@ const (
 	mostShort, mostLong = 48, 336
 )
 
-// Layout describes the simple forecasts of a job. It is immutable.
-type Layout struct {
+// ForecastLayout describes the simple forecasts of a job. It is immutable.
+type ForecastLayout struct {
 	step        tidemill.Span
 	periods     []int64 // in steps
 	short, long int64   // lengths of the spans that end at a row's origin, in steps
 	delay       int64
-	zone        *zone.Clock
+	zone        *zone.Converter
 	names       []string
 }
 
 // LayoutOf returns the layout of a job's series, or nil if it has none or their settings are invalid.
-func LayoutOf(s *tidemill.Spec) *Layout {
+func LayoutOf(s *tidemill.Spec) *ForecastLayout {
 	step := s.Series.Step
 	if SpanMillis(step) <= 0 {
 		return nil
 	}
-	l := &Layout{step: step, delay: (s.Label.Delay.Time + s.Time.MaxOutOfOrder).Milliseconds()}
+	l := &ForecastLayout{step: step, delay: (s.Label.Delay.Time + s.Time.MaxOutOfOrder).Milliseconds()}
 	l.zone, _ = zone.New(s.Time.Zone) // submit has checked the zone
 	l.short, l.long = shortAndLongSpans(step)
 	names := []string{last: "last", shortMean: "short_mean", LongMean: "long_mean"}
@@ -80,8 +80,8 @@ func StepsPerPeriod(period, step tidemill.Span) (int64, bool) {
 	return n, n > 1 && SpanMillis(period)%SpanMillis(step) == 0
 }
 
-// Periods returns the default periods for a step.
-func Periods(step tidemill.Span) []tidemill.Span {
+// DefaultPeriods returns the default periods for a step.
+func DefaultPeriods(step tidemill.Span) []tidemill.Span {
 	all := []tidemill.Span{{Time: 7 * day}, {Time: 364 * day}, {Months: 12}}
 	if step.Months == 0 && step.Time < day {
 		all = []tidemill.Span{{Time: day}, {Time: 7 * day}}
@@ -108,7 +108,7 @@ func shortAndLongSpans(step tidemill.Span) (short, long int64) {
 }
 
 // ColumnNames returns the names of the columns that hold the simple forecasts. It returns nil if l is nil.
-func (l *Layout) ColumnNames() []string {
+func (l *ForecastLayout) ColumnNames() []string {
 	if l == nil {
 		return nil
 	}
@@ -116,13 +116,13 @@ func (l *Layout) ColumnNames() []string {
 }
 
 // StepMillis returns the length of a step.
-func (l *Layout) StepMillis() int64 { return SpanMillis(l.step) }
+func (l *ForecastLayout) StepMillis() int64 { return SpanMillis(l.step) }
 
 // LongSpanSteps returns the number of steps in the long span.
-func (l *Layout) LongSpanSteps() int64 { return l.long }
+func (l *ForecastLayout) LongSpanSteps() int64 { return l.long }
 
 // Lookback returns how far a row looks back at most.
-func (l *Layout) Lookback() time.Duration {
+func (l *ForecastLayout) Lookback() time.Duration {
 	lead := l.delay/l.StepMillis() + 2
 	steps := lead + l.long
 	for _, period := range l.periods {
@@ -134,9 +134,9 @@ func (l *Layout) Lookback() time.Duration {
 // seasonalLag returns the smallest multiple of a period that is at least lead.
 func seasonalLag(period, lead int64) int64 { return (lead + period - 1) / period * period }
 
-// Season returns the period of the seasonal naive forecast, in steps: a week if that is a period, and otherwise the
+// SeasonalNaivePeriod returns the period of the seasonal naive forecast, in steps: a week if that is a period, and otherwise the
 // first. It returns 0 without periods.
-func (l *Layout) Season() int64 {
+func (l *ForecastLayout) SeasonalNaivePeriod() int64 {
 	week, _ := StepsPerPeriod(tidemill.Span{Time: 7 * day}, l.step)
 	switch {
 	case slices.Contains(l.periods, week):
@@ -148,7 +148,7 @@ func (l *Layout) Season() int64 {
 }
 
 // ForEachInputRange calls f with each range of steps, from first to last, that Forecast reads for a row.
-func (l *Layout) ForEachInputRange(at Position, f func(first, last int64)) {
+func (l *ForecastLayout) ForEachInputRange(at Position, f func(first, last int64)) {
 	f(at.Origin-l.long+1, at.Origin)
 	for _, period := range l.periods {
 		for k := range int64(seasons) {
@@ -174,7 +174,7 @@ type Scratch struct {
 }
 
 // Forecast writes the simple forecasts of a row to dst, in the order of ColumnNames. A forecast that lacks a label is NaN.
-func (l *Layout) Forecast(dst []float64, w *Scratch, at Position, labels Labels) {
+func (l *ForecastLayout) Forecast(dst []float64, w *Scratch, at Position, labels Labels) {
 	long := w.recent[:l.long]
 	labels.Read(long, at.Origin-l.long+1)
 	short := long[l.long-l.short:]

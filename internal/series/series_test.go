@@ -11,10 +11,10 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-func layoutOf(step tidemill.Span, delay time.Duration, place string) *Layout {
+func layoutOf(step tidemill.Span, delay time.Duration, place string) *ForecastLayout {
 	return LayoutOf(&tidemill.Spec{
 		Label: tidemill.LabelSpec{Column: "y", Delay: tidemill.Delay{Time: delay}}, Time: tidemill.TimeSpec{Zone: place},
-		Series: tidemill.SeriesSpec{Step: step, Periods: Periods(step)},
+		Series: tidemill.SeriesSpec{Step: step, Periods: DefaultPeriods(step)},
 	})
 }
 
@@ -63,7 +63,7 @@ func TestPlace(t *testing.T) {
 			t.Errorf("%+v: the lead is %d", c, at.Step-at.Origin)
 		}
 		later := floorDiv(l.NewZoneClock().ToInstant(1000*addSteps(c.step, ToLocalMillis(l.NewZoneClock(), ms), 50)), 1000)
-		if last := l.LastForecastTime(l.NewZoneClock(), later, at.Origin); stepOf(c.step, last.UnixMilli()) < at.Step {
+		if last := l.LastForecastTime(l.NewZoneClock(), later, at.Origin); stepNumberAt(c.step, last.UnixMilli()) < at.Step {
 			t.Errorf("%+v: the last answerable time is %v", c, last)
 		}
 	}
@@ -167,7 +167,7 @@ func panel(times []int64, stores, products uint64, share float64) *Table {
 
 func TestFind(t *testing.T) {
 	berlin, _ := zone.New("Europe/Berlin")
-	grid := func(step tidemill.Span, from string, n int64, clock *zone.Clock) (times []int64) {
+	grid := func(step tidemill.Span, from string, n int64, clock *zone.Converter) (times []int64) {
 		for k := range n {
 			times = append(times, clock.ToInstant(1000*addSteps(step, millis(t, from), k))/1000)
 		}
@@ -176,7 +176,7 @@ func TestFind(t *testing.T) {
 	both := []string{"store", "product"}
 	for name, c := range map[string]struct {
 		table   *Table
-		clock   *zone.Clock
+		clock   *zone.Converter
 		step    tidemill.Span
 		by      []string
 		regular bool
@@ -198,13 +198,13 @@ func TestFind(t *testing.T) {
 		if !ok {
 			continue
 		}
-		if found, ok := c.table.FindKey(step); !ok || found.Regular != c.regular || !slices.Equal(found.By, c.by) {
+		if found, ok := c.table.FindSeriesKey(step); !ok || found.Regular != c.regular || !slices.Equal(found.By, c.by) {
 			t.Errorf("%s: %+v, %v", name, found, ok)
 		}
 	}
 
 	events := panel(slices.Repeat(grid(daily, "2026-01-01", 50, nil), 5), 3, 1, 1)
-	if found, _ := events.FindKey(daily); found.Regular {
+	if found, _ := events.FindSeriesKey(daily); found.Regular {
 		t.Errorf("events were taken for series: %+v", found)
 	}
 }

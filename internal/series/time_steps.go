@@ -37,7 +37,7 @@ func floorDiv(x, by int64) int64 {
 }
 
 // ToLocalMillis converts Unix milliseconds to the instant at which a clock in UTC shows the same time as the given clock.
-func ToLocalMillis(clock *zone.Clock, ms int64) int64 {
+func ToLocalMillis(clock *zone.Converter, ms int64) int64 {
 	const most = 1 << 52 // the clock counts microseconds in 64 bits
 	if clock == nil || ms > most || ms < -most {
 		return ms
@@ -45,8 +45,8 @@ func ToLocalMillis(clock *zone.Clock, ms int64) int64 {
 	return floorDiv(clock.ToWallClock(ms*1000), 1000)
 }
 
-// stepOf returns the number of the step that contains a local time. Step 0 begins in 1970.
-func stepOf(step tidemill.Span, local int64) int64 {
+// stepNumberAt returns the number of the step that contains a local time. Step 0 begins in 1970.
+func stepNumberAt(step tidemill.Span, local int64) int64 {
 	if step.Months == 0 {
 		return floorDiv(local, step.Time.Milliseconds())
 	}
@@ -77,18 +77,18 @@ type Position struct {
 }
 
 // NewZoneClock returns a new clock of the job's time zone, for the methods that take one.
-func (l *Layout) NewZoneClock() *zone.Clock { return l.zone.Again() }
+func (l *ForecastLayout) NewZoneClock() *zone.Converter { return l.zone.Again() }
 
 // PositionAt returns the position of a row with the given Unix time. A delay of whole days is counted in local time, so that
 // a day across a change of the clocks is still a day.
-func (l *Layout) PositionAt(clock *zone.Clock, ms int64) Position {
+func (l *ForecastLayout) PositionAt(clock *zone.Converter, ms int64) Position {
 	local := ToLocalMillis(clock, ms)
 	known := local - l.delay
 	if l.delay%dayMillis != 0 {
 		known = ToLocalMillis(clock, ms-l.delay)
 	}
-	own := stepOf(l.step, local)
-	lead := max(1, own-stepOf(l.step, known))
+	own := stepNumberAt(l.step, local)
+	lead := max(1, own-stepNumberAt(l.step, known))
 	if addSteps(l.step, local, -lead) > known {
 		lead++
 	}
@@ -97,9 +97,9 @@ func (l *Layout) PositionAt(clock *zone.Clock, ms int64) Position {
 
 // LastForecastTime returns the local time of the last row that has an origin of at most newest. ms is the time of any later row; it
 // supplies the day of the month and the time of day.
-func (l *Layout) LastForecastTime(clock *zone.Clock, ms, newest int64) time.Time {
+func (l *ForecastLayout) LastForecastTime(clock *zone.Converter, ms, newest int64) time.Time {
 	local := ToLocalMillis(clock, ms)
-	own := stepOf(l.step, local)
+	own := stepNumberAt(l.step, local)
 	at := addSteps(l.step, local, newest-own)
 	for step := newest + 1; step < min(own, newest+l.delay/l.StepMillis()+3); step++ {
 		next := addSteps(l.step, local, step-own)
@@ -112,7 +112,7 @@ func (l *Layout) LastForecastTime(clock *zone.Clock, ms, newest int64) time.Time
 }
 
 // Format writes a local time as precisely as the step requires.
-func (l *Layout) Format(local time.Time) string {
+func (l *ForecastLayout) Format(local time.Time) string {
 	if l.StepMillis() >= dayMillis && local.UnixMilli()%dayMillis == 0 {
 		return local.Format(time.DateOnly)
 	}

@@ -17,21 +17,21 @@ import (
 // sampleRows is the number of a topic's newest rows that the checks look at.
 const sampleRows = 1000
 
-// Presence describes how often the columns of a topic have a value.
-type Presence struct {
+// ColumnPresence describes how often the columns of a topic have a value.
+type ColumnPresence struct {
 	Rows   int64
 	Shares map[string]float64 // share of the rows with a value, by column
 }
 
-// ReadPresence measures the newest rows of a job's topic that satisfy its condition.
-func ReadPresence(ctx context.Context, stream source.Stream, s *tidemill.Spec) (*Presence, error) {
+// MeasureColumnPresence measures the newest rows of a job's topic that satisfy its condition.
+func MeasureColumnPresence(ctx context.Context, stream source.Stream, s *tidemill.Spec) (*ColumnPresence, error) {
 	l, err := follow.Open(ctx, stream, s)
 	if err != nil {
 		return nil, err
 	}
 	defer l.Topic.Close()
-	p := &Presence{Shares: map[string]float64{}}
-	err = newestRows(ctx, l, s, func(rows arrow.RecordBatch) {
+	p := &ColumnPresence{Shares: map[string]float64{}}
+	err = scanNewestRows(ctx, l, s, func(rows arrow.RecordBatch) {
 		p.Rows += rows.NumRows()
 		for i, col := range rows.Columns() {
 			p.Shares[rows.ColumnName(i)] += float64(Values(col))
@@ -43,12 +43,12 @@ func ReadPresence(ctx context.Context, stream source.Stream, s *tidemill.Spec) (
 	return p, err
 }
 
-// newestRows calls f with the newest rows of a job's topic that satisfy its condition. If few do, it reads further back.
-func newestRows(ctx context.Context, l *follow.Log, s *tidemill.Spec, f func(arrow.RecordBatch)) error {
-	where := expr.CompileValid(&tidemill.Spec{Stream: s.Stream, Where: s.Where, Rules: s.Rules}, l.Info.Schema).NewMaker()
+// scanNewestRows calls f with the newest rows of a job's topic that satisfy its condition. If few do, it reads further back.
+func scanNewestRows(ctx context.Context, l *follow.Log, s *tidemill.Spec, f func(arrow.RecordBatch)) error {
+	where := expr.CompileValid(&tidemill.Spec{Stream: s.Stream, Where: s.Where, Rules: s.Rules}, l.Info.Schema).NewEvaluator()
 	to, found := l.Info.Next, int64(0)
 	for back := int64(sampleRows); back <= mostOwnRows && found < sampleRows/4; back *= 7 {
-		from := follow.RowsBack(l.Info.First, l.Info.Next, back)
+		from := follow.OffsetsRowsEarlier(l.Info.First, l.Info.Next, back)
 		for piece, err := range l.Cursor(from, false).Read(ctx, to, batchRows) {
 			if err != nil {
 				return err
@@ -75,7 +75,7 @@ func Values(col arrow.Array) int {
 		case *array.Float64:
 			return countNonNaN(a.Float64Values())
 		case *array.String:
-			return nonEmpty(a.ValueOffsets())
+			return countNonEmptyTexts(a.ValueOffsets())
 		}
 	}
 	n := 0
@@ -98,8 +98,8 @@ func countNonNaN[T float32 | float64](values []T) int {
 	return n
 }
 
-// nonEmpty counts the texts that are not empty, given their offsets.
-func nonEmpty(offsets []int32) int {
+// countNonEmptyTexts counts the texts that are not empty, given their offsets.
+func countNonEmptyTexts(offsets []int32) int {
 	if len(offsets) == 0 {
 		return 0
 	}

@@ -22,15 +22,15 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// MayHaveFaults reports whether EditionNotices can find anything for a job. It does not read the topic.
-func MayHaveFaults(s *tidemill.Spec) bool {
+// MayHaveEditionNotices reports whether EditionNotices can find anything for a job. It does not read the topic.
+func MayHaveEditionNotices(s *tidemill.Spec) bool {
 	return !edition.EmptyIsNull.In(s.Rules) && (len(s.Columns) > 0 || s.Time.Zone != "")
 }
 
 // EditionNotices returns a notice for each difference between training and requests that a job keeps because of its edition.
 // pipes are those of the cluster.
 func EditionNotices(ctx context.Context, stream source.Stream, job string, s *tidemill.Spec, pipes []wire.PipeStatus) ([]wire.Notice, error) {
-	if !MayHaveFaults(s) {
+	if !MayHaveEditionNotices(s) {
 		return nil, nil
 	}
 	l, err := follow.Open(ctx, stream, s)
@@ -39,7 +39,7 @@ func EditionNotices(ctx context.Context, stream source.Stream, job string, s *ti
 	}
 	defer l.Topic.Close()
 	f := &editionCheck{spec: s, log: l, stream: stream, pipes: pipes}
-	for _, check := range []func(context.Context) error{f.labelSources, f.checkTiedTimes, f.checkRowUpdates, f.emptyTexts, f.unfollowedPipes, f.localTimes} {
+	for _, check := range []func(context.Context) error{f.checkLabelSourceWindows, f.checkTiedTimes, f.checkRowUpdates, f.checkEmptyTexts, f.checkUnfollowedPipes, f.checkLocalTimes} {
 		if err := check(ctx); err != nil {
 			return nil, err
 		}
@@ -72,7 +72,7 @@ func (f *editionCheck) specWithNewestEdition() *tidemill.Spec {
 	return &s
 }
 
-func (f *editionCheck) labelSources(context.Context) error {
+func (f *editionCheck) checkLabelSourceWindows(context.Context) error {
 	for i := range f.spec.Columns {
 		if m := &f.spec.Columns[i]; m.Expr == "" && windowed.ReadsLabelSource(f.specWithNewestEdition(), m) {
 			f.add(m.Name, "column %q reads a column that the label is computed from, so in training it holds the row's own value, which no request has", m.Name)
@@ -89,14 +89,14 @@ func (f *editionCheck) checkTiedTimes(ctx context.Context) error {
 	if !s.Label.Delay.IsZero() || !feature.ExtendSchema(s, f.log.Info.Schema).HasField(s.Time.Column) {
 		return nil
 	}
-	clock := feature.NewClock(s, f.log.Info.Schema)
+	clock := feature.NewEventTimeReader(s, f.log.Info.Schema)
 	for i := range s.Columns {
 		m := &s.Columns[i]
-		if m.Expr != "" || !windowed.OverLabel(s, m) {
+		if m.Expr != "" || !windowed.DependsOnLabel(s, m) {
 			continue
 		}
 		ids, rows, tied := &rowIdentifier{columns: m.By, timed: true, seen: map[uint64]int{}}, 0, 0
-		err := newestRows(ctx, f.log, s, func(batch arrow.RecordBatch) {
+		err := scanNewestRows(ctx, f.log, s, func(batch arrow.RecordBatch) {
 			for _, id := range ids.next(batch, clock.Times(nil, batch)) {
 				rows++
 				tied += min(1, id.earlier)
@@ -117,7 +117,7 @@ func (f *editionCheck) checkRowUpdates(ctx context.Context) error {
 	if !f.spec.Remembers() || f.spec.Time.Column == "" {
 		return nil
 	}
-	u, _, err := updates.Infer(f.specWithNewestEdition(), f.log.Info.Schema, updates.OfTopic(ctx, f.log.Topic, f.log.Info))
+	u, _, err := updates.InferSettings(f.specWithNewestEdition(), f.log.Info.Schema, updates.TopicSampler(ctx, f.log.Topic, f.log.Info))
 	if len(u.ID) > 0 {
 		name := f.spec.Columns[slices.IndexFunc(f.spec.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" })].Name
 		f.add(name, "an update brings a row's label, so windows such as column %q do not count each value of %q once, at its first record", name, u.ID[0])
@@ -125,7 +125,7 @@ func (f *editionCheck) checkRowUpdates(ctx context.Context) error {
 	return err
 }
 
-func (f *editionCheck) emptyTexts(ctx context.Context) error {
+func (f *editionCheck) checkEmptyTexts(ctx context.Context) error {
 	s, schema := f.spec, f.log.Info.Schema
 	readers := map[string]string{} // a computed column that reads each text column
 	for i := range s.Columns {
@@ -139,7 +139,7 @@ func (f *editionCheck) emptyTexts(ctx context.Context) error {
 	if len(readers) == 0 {
 		return nil
 	}
-	return newestRows(ctx, f.log, s, func(rows arrow.RecordBatch) {
+	return scanNewestRows(ctx, f.log, s, func(rows arrow.RecordBatch) {
 		for i, col := range rows.Columns() {
 			if name := rows.ColumnName(i); readers[name] != "" && Values(col) < col.Len() {
 				f.add(readers[name], "column %q tells an empty text in %q from a missing one, but files store both as missing, and requests keep them apart", readers[name], name)
@@ -149,15 +149,15 @@ func (f *editionCheck) emptyTexts(ctx context.Context) error {
 	})
 }
 
-func (f *editionCheck) unfollowedPipes(context.Context) error {
-	_, err := route.Find(f.spec, f.log.Info.Schema, f.pipes)
-	if err = cmp.Or(err, route.CheckLabel(f.spec, f.pipes)); err != nil && len(f.spec.Stream.Pipes) == 0 {
-		f.add("", "requests get other windows than training: %s", errtext.WithoutKind(err.Error()))
+func (f *editionCheck) checkUnfollowedPipes(context.Context) error {
+	_, err := route.FindPipes(f.spec, f.log.Info.Schema, f.pipes)
+	if err = cmp.Or(err, route.CheckNoLabelLeak(f.spec, f.pipes)); err != nil && len(f.spec.Stream.Pipes) == 0 {
+		f.add("", "requests get other windows than training: %s", errtext.StripErrorKinds(err.Error()))
 	}
 	return nil
 }
 
-func (f *editionCheck) localTimes(ctx context.Context) error {
+func (f *editionCheck) checkLocalTimes(ctx context.Context) error {
 	s := f.spec
 	field, _ := f.log.Info.Schema.FieldsByName(s.Time.Column)
 	if s.Time.Zone == "" || s.Stream.Kafka == nil || len(field) == 0 || zone.IsLocal(field[0]) {

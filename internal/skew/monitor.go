@@ -41,7 +41,7 @@ type Monitor struct {
 
 // Result holds the findings for one job.
 type Result struct {
-	Windows *wire.WindowCheck // nil if no windows were compared
+	Windows *wire.WindowSkewCheck // nil if no windows were compared
 	Notices []wire.Notice
 }
 
@@ -55,9 +55,9 @@ type monitoredJob struct {
 	faultRows int64     // end of the topic at the last call of EditionNotices
 
 	mu       sync.Mutex // guards the fields below
-	windows  *wire.WindowCheck
+	windows  *wire.WindowSkewCheck
 	faults   []wire.Notice
-	presence *Presence
+	presence *ColumnPresence
 }
 
 // Forget drops the results for a job.
@@ -81,9 +81,9 @@ func (m *Monitor) jobState(a *tidemill.Assignment) *monitoredJob {
 	return w
 }
 
-// comparesWindows reports whether a job's windows are compared now. The comparison reads many rows. It waits for the
+// shouldCompareWindows reports whether a job's windows are compared now. The comparison reads many rows. It waits for the
 // first request if the spec gives no reason to expect a difference.
-func comparesWindows(s *tidemill.Spec, requested bool) bool {
+func shouldCompareWindows(s *tidemill.Spec, requested bool) bool {
 	direct := edition.FollowedPipes.In(s.Rules) && s.Stream.Follow == "" && len(s.Stream.Pipes) == 0 && s.Label.Delay.IsZero()
 	return s.Remembers() && windowed.NeedsEventTime(s) && (requested || !direct)
 }
@@ -94,7 +94,7 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 	s := &a.Spec
 	requests := m.Reports.MergedReport(ctx, s.Model)
 	incomplete := requests != nil && !requests.Complete(requests.Reads)
-	if !incomplete && !MayHaveFaults(s) && !comparesWindows(s, requests != nil) {
+	if !incomplete && !MayHaveEditionNotices(s) && !shouldCompareWindows(s, requests != nil) {
 		return Result{}
 	}
 	w := m.jobState(a)
@@ -110,10 +110,10 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 	defer w.mu.Unlock()
 	out := Result{Windows: w.windows, Notices: slices.Clone(w.faults)}
 	if c := w.windows; c != nil && c.Share >= MaxDiffering {
-		out.Notices = append(out.Notices, windowsNotice(s, c))
+		out.Notices = append(out.Notices, windowMismatchNotice(s, c))
 	}
 	if requests != nil && requests.Stale > maxStale*requests.Weight {
-		out.Notices = append(out.Notices, staleNotice(s, requests))
+		out.Notices = append(out.Notices, staleRequestsNotice(s, requests))
 	}
 	if incomplete && w.presence != nil {
 		for _, l := range requests.MissingColumns(requests.Reads, w.presence) {
@@ -129,7 +129,7 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 // maxStale is the share of the recent requests that may lie beyond the label delay without a notice.
 const maxStale = 0.01
 
-func staleNotice(s *tidemill.Spec, r *RequestStats) wire.Notice {
+func staleRequestsNotice(s *tidemill.Spec, r *RequestStats) wire.Notice {
 	share := min(1, r.Stale/r.Weight)
 	return wire.Notice{
 		Kind: wire.NoticeRequests, Column: s.Label.Column, Share: share,
@@ -138,7 +138,7 @@ func staleNotice(s *tidemill.Spec, r *RequestStats) wire.Notice {
 	}
 }
 
-func windowsNotice(s *tidemill.Spec, c *wire.WindowCheck) wire.Notice {
+func windowMismatchNotice(s *tidemill.Spec, c *wire.WindowSkewCheck) wire.Notice {
 	remedy := fmt.Sprintf("Replicas read topic %s. If its rows arrive late, name the topic of the events in stream.follow", s.Stream.Topic)
 	if s.Stream.Follow != "" {
 		remedy = fmt.Sprintf("Replicas read topic %s (stream.follow), which must get the same events as soon as they happen", s.Stream.Follow)
@@ -186,7 +186,7 @@ func (m *Monitor) run(ctx context.Context, w *monitoredJob, a *tidemill.Assignme
 	if !needsPresence {
 		set(func() { w.presence = nil })
 	} else if w.presence == nil || rows != w.rows {
-		presence, err := ReadPresence(ctx, m.Stream, s)
+		presence, err := MeasureColumnPresence(ctx, m.Stream, s)
 		if err != nil {
 			return err
 		}

@@ -140,8 +140,8 @@ func (r *RequestStats) columnCounts(column string) Counts {
 // outdated is the age, relative to the newest report, at which a report is ignored. Its replica has probably stopped.
 const outdated = 2 * time.Minute
 
-// merge returns the sum of the reports of several replicas, or nil if there are none.
-func merge(reports []*RequestStats) *RequestStats {
+// mergeRequestStats returns the sum of the reports of several replicas, or nil if there are none.
+func mergeRequestStats(reports []*RequestStats) *RequestStats {
 	if len(reports) == 0 {
 		return nil
 	}
@@ -199,17 +199,17 @@ const (
 
 // MissingColumns returns those of the given columns that the requests lack far more often than the topic's rows do. r may be
 // nil.
-func (r *RequestStats) MissingColumns(columns []string, topic *Presence) []MissingColumn {
+func (r *RequestStats) MissingColumns(columns []string, topic *ColumnPresence) []MissingColumn {
 	return r.findMissingColumns(columns, topic, false)
 }
 
 // Awaited is like MissingColumns, but needs less evidence for a column that no request has had. A takeover can wait until
 // there is more.
-func (r *RequestStats) Awaited(columns []string, topic *Presence) []MissingColumn {
+func (r *RequestStats) Awaited(columns []string, topic *ColumnPresence) []MissingColumn {
 	return r.findMissingColumns(columns, topic, true)
 }
 
-func (r *RequestStats) findMissingColumns(columns []string, topic *Presence, cautious bool) (all []MissingColumn) {
+func (r *RequestStats) findMissingColumns(columns []string, topic *ColumnPresence, cautious bool) (all []MissingColumn) {
 	if r == nil || r.Weight <= 0 {
 		return nil
 	}

@@ -33,7 +33,7 @@ func (c client) send(r *rand.Rand, to *RequestCounter) {
 }
 
 func lacks(c *RequestCounter, topic float64) bool {
-	return len(c.Stats().MissingColumns([]string{"x"}, &Presence{Rows: sampleRows, Shares: map[string]float64{"x": topic}})) > 0
+	return len(c.Stats().MissingColumns([]string{"x"}, &ColumnPresence{Rows: sampleRows, Shares: map[string]float64{"x": topic}})) > 0
 }
 
 // Requests that have a column as often as the topic raise no notice, however rare the column is.
@@ -87,7 +87,7 @@ func TestReports(t *testing.T) {
 		c.Add(40, []Value{{c.ColumnIndex("x"), have}})
 		r := c.Stats()
 		r.At = time.Now().Add(-age)
-		if err := Publish(t.Context(), store, model, replica, r); err != nil {
+		if err := PublishReplicaReport(t.Context(), store, model, replica, r); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -24,7 +24,7 @@ type rowIdentifier struct {
 
 // newRowIdentifier identifies rows by updates.id, or else by their time and the columns that the windows over events read.
 func newRowIdentifier(s *tidemill.Spec, plan *windowed.Plan) *rowIdentifier {
-	ids := &rowIdentifier{seen: map[uint64]int{}, timed: !windowed.HasUpdates(s)}
+	ids := &rowIdentifier{seen: map[uint64]int{}, timed: !windowed.CountsFirstRecordOnly(s)}
 	if !ids.timed {
 		ids.columns = s.Updates.ID
 		return ids

@@ -42,9 +42,9 @@ func completeUpTo(ctx context.Context, l *follow.Log, plan *windowed.Plan) (ms i
 			if err != nil {
 				return 0, false, err
 			}
-			last, appended[p] = append(last, plan.Times(nil, b.Rows)...), b.Appended
+			last, appended[p] = append(last, plan.EventTimesMillis(nil, b.Rows)...), b.Appended
 		}
-		times[p] = median(last)
+		times[p] = medianEventTime(last)
 	}
 	newest := slices.MaxFunc(appended, time.Time.Compare)
 	ms = math.MaxInt64
@@ -59,8 +59,8 @@ func completeUpTo(ctx context.Context, l *follow.Log, plan *windowed.Plan) (ms i
 	return ms, known, nil
 }
 
-// median returns the median of the known times, or feature.NoTime. It reorders the slice.
-func median(times []int64) int64 {
+// medianEventTime returns the median of the known times, or feature.NoTime. It reorders the slice.
+func medianEventTime(times []int64) int64 {
 	times = slices.DeleteFunc(times, func(t int64) bool { return t == feature.NoTime })
 	if len(times) == 0 {
 		return feature.NoTime
@@ -69,23 +69,23 @@ func median(times []int64) int64 {
 	return times[len(times)/2]
 }
 
-// cutAfter returns a cut after the rows up to an event time.
-func cutAfter(ctx context.Context, l *follow.Log, plan *windowed.Plan, ms int64) (tidemill.Cut, error) {
-	if l.Clock(plan) == nil {
+// cutAfterEventTime returns a cut after the rows up to an event time.
+func cutAfterEventTime(ctx context.Context, l *follow.Log, plan *windowed.Plan, ms int64) (tidemill.Cut, error) {
+	if l.EventTimeReader(plan) == nil {
 		return l.Info.Next, nil
 	}
 	cut, err := l.Seek(ctx, plan, ms+1)
 	for p := range cut {
 		cut[p] += seekError
 	}
-	return l.Clamp(cut), err
+	return l.ClampCut(cut), err
 }
 
 // eventTimeAtCut returns the event time at a cut: the median over the partitions that have rows before the cut end.
 func eventTimeAtCut(ctx context.Context, l *follow.Log, plan *windowed.Plan, cut, end tidemill.Cut) (int64, error) {
 	var times []int64
 	for p := range cut {
-		ms, known, err := l.TimeAt(ctx, l.Clock(plan), p, cut[p], min(end[p], cut[p]+edgeRows))
+		ms, known, err := l.MedianEventTimeAt(ctx, l.EventTimeReader(plan), p, cut[p], min(end[p], cut[p]+edgeRows))
 		if err != nil {
 			return 0, err
 		}
@@ -93,15 +93,15 @@ func eventTimeAtCut(ctx context.Context, l *follow.Log, plan *windowed.Plan, cut
 			times = append(times, ms)
 		}
 	}
-	return median(times), nil
+	return medianEventTime(times), nil
 }
 
 // selectRows returns the rows that windows read and that lie in the span. The caller releases the result.
 func (s timeRange) selectRows(plan *windowed.Plan, rows arrow.RecordBatch) arrow.RecordBatch {
-	read := feature.DropRows(rows, plan.Ignored(rows))
+	read := feature.DropRows(rows, plan.ExcludedOrBadRows(rows))
 	defer read.Release()
 	var outside []feature.BadRow
-	for i, ms := range plan.Times(nil, read) {
+	for i, ms := range plan.EventTimesMillis(nil, read) {
 		if ms < s.from || ms > s.to {
 			outside = append(outside, feature.BadRow{Row: i})
 		}

@@ -31,7 +31,7 @@ const (
 // CompareWindows computes the windowed aggregates of the newest rows in a job's topic as training does. It then
 // computes them as a replica does, for a request that is made just before each row's event is appended. pipes are those
 // of the cluster. The result is nil if the job has no windows in event time, or too few rows.
-func CompareWindows(ctx context.Context, stream source.Stream, s *tidemill.Spec, pipes []wire.PipeStatus) (*wire.WindowCheck, error) {
+func CompareWindows(ctx context.Context, stream source.Stream, s *tidemill.Spec, pipes []wire.PipeStatus) (*wire.WindowSkewCheck, error) {
 	own, err := follow.Open(ctx, stream, s)
 	if err != nil {
 		return nil, err
@@ -42,12 +42,12 @@ func CompareWindows(ctx context.Context, stream source.Stream, s *tidemill.Spec,
 	if err != nil || !plan.HasAggregates() || !plan.NeedsEventTime() {
 		return nil, err
 	}
-	c := &comparison{spec: s, plan: plan, own: own, differing: map[string]int{}}
+	c := &windowComparison{spec: s, plan: plan, own: own, differing: map[string]int{}}
 	defer c.close()
-	if err := c.openParts(ctx, stream, pipes); err != nil {
+	if err := c.openPartitions(ctx, stream, pipes); err != nil {
 		return nil, err
 	}
-	if found, err := c.chooseSpan(ctx); !found || err != nil {
+	if found, err := c.chooseTimeSpan(ctx); !found || err != nil {
 		return nil, err
 	}
 	if err := c.computeAsTraining(ctx); err != nil || len(c.sample) < minCompared {
@@ -58,7 +58,7 @@ func CompareWindows(ctx context.Context, stream source.Stream, s *tidemill.Spec,
 			return nil, err
 		}
 	}
-	out := &wire.WindowCheck{Rows: int64(len(c.sample))}
+	out := &wire.WindowSkewCheck{Rows: int64(len(c.sample))}
 	for _, name := range plan.OutputColumnNames() {
 		if share := float64(c.differing[name]) / float64(len(c.sample)); share > out.Share {
 			out.Column, out.Share = name, share
@@ -67,8 +67,8 @@ func CompareWindows(ctx context.Context, stream source.Stream, s *tidemill.Spec,
 	return out, nil
 }
 
-// comparison is the state of CompareWindows.
-type comparison struct {
+// windowComparison is the state of CompareWindows.
+type windowComparison struct {
 	spec      *tidemill.Spec
 	plan      *windowed.Plan
 	own       *follow.Log
@@ -94,7 +94,7 @@ type sampledRow struct {
 	index int
 }
 
-func (c *comparison) close() {
+func (c *windowComparison) close() {
 	for _, p := range c.parts {
 		if !p.log.IsTrainingTopic() {
 			p.log.Topic.Close()
@@ -105,9 +105,11 @@ func (c *comparison) close() {
 	}
 }
 
-func (c *comparison) maxOutOfOrderMillis() int64 { return c.spec.Time.MaxOutOfOrder.Milliseconds() }
+func (c *windowComparison) maxOutOfOrderMillis() int64 {
+	return c.spec.Time.MaxOutOfOrder.Milliseconds()
+}
 
-func (c *comparison) openParts(ctx context.Context, stream source.Stream, pipes []wire.PipeStatus) error {
+func (c *windowComparison) openPartitions(ctx context.Context, stream source.Stream, pipes []wire.PipeStatus) error {
 	parts, err := follow.SplitPlanByTopic(c.spec, c.plan)
 	if err != nil {
 		return err
@@ -130,8 +132,8 @@ func (c *comparison) openParts(ctx context.Context, stream source.Stream, pipes 
 	return nil
 }
 
-// chooseSpan sets the span, and reports whether there is one.
-func (c *comparison) chooseSpan(ctx context.Context) (found bool, err error) {
+// chooseTimeSpan sets the span, and reports whether there is one.
+func (c *windowComparison) chooseTimeSpan(ctx context.Context) (found bool, err error) {
 	if c.span.to, found, err = completeUpTo(ctx, c.own, c.plan); !found || err != nil {
 		return false, err
 	}
@@ -141,11 +143,11 @@ func (c *comparison) chooseSpan(ctx context.Context) (found bool, err error) {
 		if l.IsTrainingTopic() {
 			most = mostOwnRows
 		}
-		end, err := cutAfter(ctx, l, p.plan, c.span.to)
+		end, err := cutAfterEventTime(ctx, l, p.plan, c.span.to)
 		if err != nil {
 			return false, err
 		}
-		start := follow.RowsBack(l.Info.First, end, most)
+		start := follow.OffsetsRowsEarlier(l.Info.First, end, most)
 		if !l.IsTrainingTopic() && start.Rows() == 0 {
 			continue
 		}
@@ -154,7 +156,7 @@ func (c *comparison) chooseSpan(ctx context.Context) (found bool, err error) {
 			return false, err
 		}
 		if !l.IsTrainingTopic() { // the pipes need earlier rows for their own windows
-			from += l.PipesReach().Milliseconds()
+			from += l.PipeLookback().Milliseconds()
 		}
 		c.span.from = max(c.span.from, from)
 	}
@@ -162,12 +164,12 @@ func (c *comparison) chooseSpan(ctx context.Context) (found bool, err error) {
 }
 
 // scanLog calls f with the rows of a log that lie in the span, and with the state that they must be added to.
-func (c *comparison) scanLog(ctx context.Context, p *replicaWindowState, merge bool, f func(*windowed.Pages, arrow.RecordBatch, time.Time) error) (*follow.Follower, error) {
-	start, err := p.log.Seek(ctx, p.plan, c.span.from-c.maxOutOfOrderMillis()-p.log.PipesReach().Milliseconds())
+func (c *windowComparison) scanLog(ctx context.Context, p *replicaWindowState, merge bool, f func(*windowed.Pages, arrow.RecordBatch, time.Time) error) (*follow.WindowFollower, error) {
+	start, err := p.log.Seek(ctx, p.plan, c.span.from-c.maxOutOfOrderMillis()-p.log.PipeLookback().Milliseconds())
 	if err != nil {
 		return nil, err
 	}
-	end, err := cutAfter(ctx, p.log, p.plan, c.span.to+c.maxOutOfOrderMillis())
+	end, err := cutAfterEventTime(ctx, p.log, p.plan, c.span.to+c.maxOutOfOrderMillis())
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +189,7 @@ func (c *comparison) scanLog(ctx context.Context, p *replicaWindowState, merge b
 }
 
 // computeAsTraining computes the aggregates of the job's topic, and keeps the newest rows as the sample.
-func (c *comparison) computeAsTraining(ctx context.Context) error {
+func (c *windowComparison) computeAsTraining(ctx context.Context) error {
 	ids := newRowIdentifier(c.spec, c.plan)
 	var arrivals []rowTimes
 	_, err := c.scanLog(ctx, &replicaWindowState{plan: c.plan, log: c.own}, false, func(pages *windowed.Pages, rows arrow.RecordBatch, appended time.Time) error {
@@ -196,13 +198,13 @@ func (c *comparison) computeAsTraining(ctx context.Context) error {
 			return err
 		}
 		defer with.Release()
-		times := c.plan.Times(nil, rows)
+		times := c.plan.EventTimesMillis(nil, rows)
 		skipped := make([]bool, len(times))
 		for _, bad := range feature.DuplicateRows(with) {
 			skipped[bad.Row] = true
 		}
 		for i, id := range ids.next(rows, times) {
-			if !skipped[i] && (id.earlier == 0 || !windowed.HasUpdates(c.spec)) {
+			if !skipped[i] && (id.earlier == 0 || !windowed.CountsFirstRecordOnly(c.spec)) {
 				with.Retain()
 				c.sample = append(c.sample, sampledRow{id, times[i], with, i})
 			}
@@ -216,11 +218,11 @@ func (c *comparison) computeAsTraining(ctx context.Context) error {
 		return nil
 	})
 	c.keepNewest()
-	c.lag = steadyLag(arrivals)
+	c.lag = constantAppendLag(arrivals)
 	return err
 }
 
-func (c *comparison) keepNewest() {
+func (c *windowComparison) keepNewest() {
 	slices.SortStableFunc(c.sample, func(a, b sampledRow) int { return cmp.Compare(a.time, b.time) })
 	old := max(0, len(c.sample)-sampleRows)
 	for _, s := range c.sample[:old] {
@@ -232,9 +234,9 @@ func (c *comparison) keepNewest() {
 // rowTimes holds the event time and the append time of a row, in Unix milliseconds.
 type rowTimes struct{ event, appended int64 }
 
-// steadyLag returns the time by which rows are appended after their event, if it is about the same for all of them. It
+// constantAppendLag returns the time by which rows are appended after their event, if it is about the same for all of them. It
 // returns 0 for rows that were loaded from a file or replayed at another speed.
-func steadyLag(all []rowTimes) time.Duration {
+func constantAppendLag(all []rowTimes) time.Duration {
 	if len(all) < 3 {
 		return 0
 	}
@@ -250,9 +252,9 @@ func steadyLag(all []rowTimes) time.Duration {
 //
 // A row is requested when the log reaches its time. If the log holds the row's own event, and events reach it at once,
 // the request is repeated just before that event.
-func (c *comparison) compareAsReplica(ctx context.Context, p *replicaWindowState) error {
+func (c *windowComparison) compareAsReplica(ctx context.Context, p *replicaWindowState) error {
 	delay := p.delay
-	if p.log.IsTrainingTopic() && p.plan.ReadsEvents() { // a job with a label delay may get each row only with its label
+	if p.log.IsTrainingTopic() && p.plan.HasNonLabelAggregates() { // a job with a label delay may get each row only with its label
 		delay = max(delay, min(c.lag, c.spec.Label.Delay.Time))
 	}
 	byID := map[rowIdentity]int{}
@@ -280,7 +282,7 @@ func (c *comparison) compareAsReplica(ctx context.Context, p *replicaWindowState
 		return err
 	}
 	f, err := c.scanLog(ctx, p, true, func(pages *windowed.Pages, rows arrow.RecordBatch, _ time.Time) error {
-		times, added := p.plan.Times(nil, rows), 0
+		times, added := p.plan.EventTimesMillis(nil, rows), 0
 		addUpTo := func(i int) error {
 			slice := rows.NewSlice(int64(added), int64(i))
 			defer slice.Release()
@@ -323,7 +325,7 @@ func (s *sampledRow) differingColumns(plan *windowed.Plan, looker *windowed.Quer
 		fields  []arrow.Field
 		columns []arrow.Array
 	)
-	for _, f := range append(plan.Needs(), plan.TimeFields()...) {
+	for _, f := range append(plan.Needs(), plan.TimeSourceColumns()...) {
 		if !slices.ContainsFunc(fields, func(other arrow.Field) bool { return other.Name == f.Name }) {
 			f.Type = column(row, f.Name).DataType()
 			fields, columns = append(fields, f), append(columns, column(row, f.Name))

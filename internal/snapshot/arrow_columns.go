@@ -108,8 +108,8 @@ func textArray(t arrow.DataType, v ...[]byte) arrow.Array {
 
 func field(name string, t arrow.DataType) arrow.Field { return arrow.Field{Name: name, Type: t} }
 
-// schema returns the schema of a file, with the format, kind and table name in its metadata.
-func schema(kind, table string, fields ...arrow.Field) *arrow.Schema {
+// newFileSchema returns the schema of a file, with the format, kind and table name in its metadata.
+func newFileSchema(kind, table string, fields ...arrow.Field) *arrow.Schema {
 	keys, values := []string{"tidemill.format", "tidemill.kind"}, []string{strconv.Itoa(fileFormat), kind}
 	if table != "" {
 		keys, values = append(keys, "tidemill.table"), append(values, table)
@@ -135,17 +135,17 @@ func tableSchema(t TableLayout) *arrow.Schema {
 	if t.Uses {
 		fields = append(fields, field("uses", arrow.PrimitiveTypes.Uint32))
 	}
-	return schema(KindTable, t.Name, fields...)
+	return newFileSchema(KindTable, t.Name, fields...)
 }
 
-// removedSchema returns the schema of a snapshot file that lists a table's deleted rows.
-func removedSchema(table string) *arrow.Schema {
-	return schema(KindRemoved, table, field("shard", arrow.PrimitiveTypes.Uint16), field("id", arrow.PrimitiveTypes.Uint64))
+// deletedRowsSchema returns the schema of a snapshot file that lists a table's deleted rows.
+func deletedRowsSchema(table string) *arrow.Schema {
+	return newFileSchema(KindRemoved, table, field("shard", arrow.PrimitiveTypes.Uint16), field("id", arrow.PrimitiveTypes.Uint64))
 }
 
 // denseSchema returns the schema of dense tensors in a snapshot.
 func denseSchema() *arrow.Schema {
-	return schema(KindDense, "",
+	return newFileSchema(KindDense, "",
 		field("shard", arrow.PrimitiveTypes.Uint16),
 		field("tensor", arrow.BinaryTypes.String),
 		field("block", arrow.PrimitiveTypes.Int32),
@@ -158,48 +158,48 @@ func denseSchema() *arrow.Schema {
 
 // auxSchema returns the schema of the named auxiliary byte strings in a snapshot.
 func auxSchema() *arrow.Schema {
-	return schema(KindAux, "",
+	return newFileSchema(KindAux, "",
 		field("shard", arrow.PrimitiveTypes.Uint16),
 		field("name", arrow.BinaryTypes.String),
 		field("bytes", arrow.BinaryTypes.Binary))
 }
 
-// frozenTableSchema returns the schema of a table in a version, with its weights in format f.
-func frozenTableSchema(t tidemill.TableSpec, f quant.Format) *arrow.Schema {
+// versionTableSchema returns the schema of a table in a version, with its weights in format f.
+func versionTableSchema(t tidemill.TableSpec, f quant.Format) *arrow.Schema {
 	values := field("weight", vectorType(t.Dim))
 	if f != quant.Float32 {
-		values = field("packed", packedType(f.Words(t.Dim)))
+		values = field("packed", packedWeightsType(f.Words(t.Dim)))
 	}
-	return schema(KindTable, t.Name, field("id", arrow.PrimitiveTypes.Uint64), values)
+	return newFileSchema(KindTable, t.Name, field("id", arrow.PrimitiveTypes.Uint64), values)
 }
 
-func packedType(words int) arrow.DataType {
+func packedWeightsType(words int) arrow.DataType {
 	return arrow.FixedSizeListOfNonNullable(int32(words), arrow.PrimitiveTypes.Uint32)
 }
 
-// packedVectors is like vectorArray, but for packed weights, which a file stores as integers.
-func packedVectors(words int, v []float32) arrow.Array {
+// packedWeightsArray is like vectorArray, but for packed weights, which a file stores as integers.
+func packedWeightsArray(words int, v []float32) arrow.Array {
 	values := uint32Array(arrow.Uint32Traits.CastFromBytes(arrow.Float32Traits.CastToBytes(v)))
-	return array.MakeFromData(array.NewData(packedType(words), len(v)/words, []*memory.Buffer{nil}, []arrow.ArrayData{values.Data()}, 0, 0))
+	return array.MakeFromData(array.NewData(packedWeightsType(words), len(v)/words, []*memory.Buffer{nil}, []arrow.ArrayData{values.Data()}, 0, 0))
 }
 
-// goneSchema returns the schema of a file that lists the ids that a version's layer deletes.
-func goneSchema(table string) *arrow.Schema {
-	return schema(KindRemoved, table, field("id", arrow.PrimitiveTypes.Uint64))
+// layerDeletedIDsSchema returns the schema of a file that lists the ids that a version's layer deletes.
+func layerDeletedIDsSchema(table string) *arrow.Schema {
+	return newFileSchema(KindRemoved, table, field("id", arrow.PrimitiveTypes.Uint64))
 }
 
-// frozenTensorSchema returns the schema of dense tensors in a version.
-func frozenTensorSchema() *arrow.Schema {
-	return schema(KindDense, "",
+// versionTensorSchema returns the schema of dense tensors in a version.
+func versionTensorSchema() *arrow.Schema {
+	return newFileSchema(KindDense, "",
 		field("tensor", arrow.BinaryTypes.String),
 		field("block", arrow.PrimitiveTypes.Int32),
 		field("first", arrow.PrimitiveTypes.Int64),
 		field("weight", listType))
 }
 
-// expectedSchema returns the schema of the expected predictions for a version's probe rows.
-func expectedSchema() *arrow.Schema {
-	return schema(KindExpected, "", field("prediction", arrow.PrimitiveTypes.Float32))
+// probePredictionsSchema returns the schema of the expected predictions for a version's probe rows.
+func probePredictionsSchema() *arrow.Schema {
+	return newFileSchema(KindExpected, "", field("prediction", arrow.PrimitiveTypes.Float32))
 }
 
 // arrowWriter writes an Arrow IPC file of one schema.
@@ -239,8 +239,8 @@ type arrowFile struct {
 // openArrow opens a file whose schema must be want, metadata included.
 func openArrow(data []byte, want *arrow.Schema) (f *arrowFile, err error) {
 	defer recoverMalformed(&err)
-	at := checkFooter(data)
-	r, err := ipc.NewMappedFileReader(data, ipc.WithAllocator(noMemory{}))
+	at := checkArrowFooter(data)
+	r, err := ipc.NewMappedFileReader(data, ipc.WithAllocator(panickingAllocator{}))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errShape, err)
 	}
@@ -256,7 +256,7 @@ func (f *arrowFile) numBatches() int { return len(f.at) }
 // decode is reported as a malformed file, so decode must not call caller-supplied code.
 func (f *arrowFile) read(i int, decode func(rec arrow.RecordBatch) error) (err error) {
 	defer recoverMalformed(&err)
-	checkMessage(f.data, f.at[i])
+	checkArrowMessage(f.data, f.at[i])
 	rec, err := f.r.RecordBatchAt(i)
 	if err != nil {
 		return fmt.Errorf("%w: batch %d: %w", errShape, i, err)
@@ -270,13 +270,13 @@ func (f *arrowFile) read(i int, decode func(rec arrow.RecordBatch) error) (err e
 	return decode(rec)
 }
 
-// noMemory is an Arrow allocator that panics on any allocation. Files written by this package are read in place. Only a
+// panickingAllocator is an Arrow allocator that panics on any allocation. Files written by this package are read in place. Only a
 // compressed buffer needs an allocation, and a damaged file could claim any size for it.
-type noMemory struct{}
+type panickingAllocator struct{}
 
-func (noMemory) Allocate(int) []byte           { panic("a buffer is compressed") }
-func (noMemory) Reallocate(int, []byte) []byte { panic("a buffer is compressed") }
-func (noMemory) Free([]byte)                   {}
+func (panickingAllocator) Allocate(int) []byte           { panic("a buffer is compressed") }
+func (panickingAllocator) Reallocate(int, []byte) []byte { panic("a buffer is compressed") }
+func (panickingAllocator) Free([]byte)                   {}
 
 // recoverMalformed converts a panic caused by a malformed file into an error that wraps errShape. It must be deferred.
 func recoverMalformed(err *error) {

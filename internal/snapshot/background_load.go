@@ -30,8 +30,8 @@ type BackgroundLoad struct {
 	shares atomic.Int32 // number of additional users of the memory, each of which must also call Free
 }
 
-// Share registers an additional user of the memory, which must also call Free.
-func (b *BackgroundLoad) Share() {
+// AddReference registers an additional user of the memory, which must also call Free.
+func (b *BackgroundLoad) AddReference() {
 	if b != nil {
 		b.shares.Add(1)
 	}
@@ -166,17 +166,17 @@ func (m *MemoryPool) putBuffer(buf []byte) {
 // pieceBytes is the number of bytes that are read from a file between two pauses.
 const pieceBytes = 256 << 10
 
-// withBlob reads a blob with pauses, verifies it as fetch does, and calls use with its bytes. For tables, tensors and
+// withVerifiedBlob reads a blob with pauses, verifies it as fetch does, and calls use with its bytes. For tables, tensors and
 // expected predictions the buffer is reused, so use must not keep it.
-func (b *BackgroundLoad) withBlob(ctx context.Context, bucket *blob.Bucket, info Blob, use func(data []byte) error) error {
+func (b *BackgroundLoad) withVerifiedBlob(ctx context.Context, bucket *blob.Bucket, info Blob, use func(data []byte) error) error {
 	into := func(n int64) []byte { return make([]byte, n) }
 	// blobs of these kinds are copied out of the file buffer
 	reused := b.Memory != nil && (info.Kind == KindTable || info.Kind == KindDense || info.Kind == KindExpected)
 	if reused {
 		into = b.Memory.takeBuffer
 	}
-	h, want := quickHash(info)
-	data, err := readPieces(ctx, bucket, info.Name, info.Bytes, into, func(piece []byte) {
+	h, want := fastestChecksum(info)
+	data, err := readBlobInto(ctx, bucket, info.Name, info.Bytes, into, func(piece []byte) {
 		h.Write(piece)
 		b.Rest()
 	})

@@ -21,7 +21,7 @@ type writeTarget struct {
 	sums   *parallelHasher
 }
 
-func newTarget(b *blob.Bucket) writeTarget { return writeTarget{b, newSums()} }
+func newWriteTarget(b *blob.Bucket) writeTarget { return writeTarget{b, newParallelHasher()} }
 
 // arrowBlob is an Arrow file being written to the store. It is created by the first batch, so
 // that a file without rows never exists.
@@ -33,7 +33,7 @@ type arrowBlob struct {
 	info   *Blob
 
 	page  *[]byte // buffered bytes that are not yet written to the store
-	sum   *fileSum
+	sum   *fileHashState
 	quick hash.Hash
 	w     *blob.Writer
 	arrow *arrowWriter
@@ -78,7 +78,7 @@ func (a *arrowBlob) writeBatch(shard int, columns ...arrow.Array) error {
 	if a.w == nil {
 		w, err := a.bucket.NewWriter(a.ctx, a.info.Name, &blob.WriterOptions{ContentType: contentType, IfNotExist: true})
 		if err != nil {
-			return createError(a.info.Name, err)
+			return wrapCreateError(a.info.Name, err)
 		}
 		a.w, a.page = w, pages.Get().(*[]byte)
 		if a.arrow, err = newArrowWriter(a, a.schema); err != nil {
@@ -86,7 +86,7 @@ func (a *arrowBlob) writeBatch(shard int, columns ...arrow.Array) error {
 		}
 	}
 	if err := a.arrow.write(columns...); err != nil {
-		return createError(a.info.Name, err)
+		return wrapCreateError(a.info.Name, err)
 	}
 	a.info.Rows += int64(columns[0].Len())
 	if shard < 0 {
@@ -115,7 +115,7 @@ func (a *arrowBlob) close(err error) error {
 		if err = a.arrow.close(); err == nil {
 			err = a.flush()
 		}
-		err = createError(a.info.Name, err)
+		err = wrapCreateError(a.info.Name, err)
 	}
 	if err != nil {
 		a.cancel() // cancelling the writer's context discards the blob
@@ -124,7 +124,7 @@ func (a *arrowBlob) close(err error) error {
 	}
 	a.sum.addLastPage(a.page, &a.info.SHA256)
 	a.info.XXH3 = hex.EncodeToString(a.quick.Sum(nil))
-	err = createError(a.info.Name, a.w.Close())
+	err = wrapCreateError(a.info.Name, a.w.Close())
 	if errors.Is(err, tidemill.ErrExists) {
 		a.sum.in.finish()
 		if CheckBlob(a.ctx, a.bucket, *a.info) != nil {

@@ -55,7 +55,7 @@ func (c *Chain) Last(ctx context.Context) (int64, []byte, error) {
 		for {
 			ok, err := c.bucket.Exists(ctx, c.Name(n+1))
 			if err != nil {
-				return 0, nil, StoreError("look for", c.Name(n+1), err)
+				return 0, nil, WrapStoreError("look for", c.Name(n+1), err)
 			}
 			if !ok {
 				break
@@ -114,7 +114,7 @@ func (c *Chain) Append(ctx context.Context, n int64, record []byte) error {
 	} else {
 		ok, err := c.bucket.Exists(ctx, c.Name(n-1))
 		if err != nil {
-			return StoreError("look for", c.Name(n-1), err)
+			return WrapStoreError("look for", c.Name(n-1), err)
 		}
 		if !ok {
 			// The chain may have grown, and its oldest records, including n-1, may have been removed.
@@ -172,7 +172,7 @@ func (c *Chain) numbers(ctx context.Context) ([]int64, error) {
 	var out []int64
 	err := List(ctx, c.bucket, c.prefix, func(key string) error {
 		digits, ok := strings.CutSuffix(strings.TrimPrefix(key, c.prefix), c.suffix)
-		if n, valid := ParseNumber(digits); ok && valid {
+		if n, valid := ParseRecordNumber(digits); ok && valid {
 			out = append(out, n)
 		}
 		return nil
@@ -191,12 +191,12 @@ func List(ctx context.Context, b *blob.Bucket, prefix string, f func(key string)
 			return err
 		}
 	}
-	return StoreError("list", prefix, listErr())
+	return WrapStoreError("list", prefix, listErr())
 }
 
 // Create writes a new blob. It returns tidemill.ErrExists if the blob already exists.
 func Create(ctx context.Context, b *blob.Bucket, name string, data []byte) error {
-	return createError(name, b.WriteAll(ctx, name, data, &blob.WriterOptions{ContentType: contentType, IfNotExist: true}))
+	return wrapCreateError(name, b.WriteAll(ctx, name, data, &blob.WriterOptions{ContentType: contentType, IfNotExist: true}))
 }
 
 // contentType is set on every write so that the store does not have to detect it.
@@ -204,15 +204,15 @@ const contentType = "application/octet-stream"
 
 // readAll returns the contents of a blob. It returns tidemill.ErrCorrupt if the blob's size in bytes exceeds the limit.
 func readAll(ctx context.Context, b *blob.Bucket, name string, limit int64) ([]byte, error) {
-	return readPieces(ctx, b, name, limit, func(n int64) []byte { return make([]byte, n) }, nil)
+	return readBlobInto(ctx, b, name, limit, func(n int64) []byte { return make([]byte, n) }, nil)
 }
 
-// readPieces is like readAll, but calls into to obtain a buffer of the blob's size. If piece is not nil, it is called
+// readBlobInto is like readAll, but calls into to obtain a buffer of the blob's size. If piece is not nil, it is called
 // after each read of at most pieceBytes, with the bytes just read.
-func readPieces(ctx context.Context, b *blob.Bucket, name string, limit int64, into func(n int64) []byte, piece func([]byte)) ([]byte, error) {
+func readBlobInto(ctx context.Context, b *blob.Bucket, name string, limit int64, into func(n int64) []byte, piece func([]byte)) ([]byte, error) {
 	r, err := b.NewReader(ctx, name, nil)
 	if err != nil {
-		return nil, StoreError("read", name, err)
+		return nil, WrapStoreError("read", name, err)
 	}
 	defer r.Close()
 	if r.Size() > limit {
@@ -231,7 +231,7 @@ func readPieces(ctx context.Context, b *blob.Bucket, name string, limit int64, i
 			return nil, CorruptError(name, "it ends after %d of %d bytes", at, len(data))
 		}
 		if err != nil {
-			return nil, StoreError("read", name, err)
+			return nil, WrapStoreError("read", name, err)
 		}
 		if piece != nil {
 			piece(part)

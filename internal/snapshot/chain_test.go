@@ -66,7 +66,7 @@ func TestStrayCollection(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
 	for n, below := range map[int64]int64{3: 2, 20: 9} {
-		record, err := Seal(&collectionRecord{Format: collectionFormat, Job: "j", CollectedSet: CollectedSet{Below: below}})
+		record, err := EncodeChecksummed(&collectionRecord{Format: collectionFormat, Job: "j", CollectedSet: CollectedSet{Below: below}})
 		must(t, err)
 		c, err := collectionChain(b, "j")
 		must(t, err)

@@ -17,7 +17,7 @@ import (
 // This file finds the rows that changed between two snapshots of a job. These rows are in those blobs of the newer
 // snapshot that were written after the older snapshot.
 
-// ExportThin is like Export, but builds a thin version, whose tables are layers that versions share. If prev is a
+// ExportThin is like ExportVersion, but builds a thin version, whose tables are layers that versions share. If prev is a
 // stored thin version of the same lineage, the result shares its layers, and only the changes since its snapshot are
 // read. prev may be nil.
 func ExportThin(ctx context.Context, b *blob.Bucket, m *Manifest, prev *VersionFiles) (*VersionFiles, error) {
@@ -92,17 +92,17 @@ func (m *Manifest) ChangedBytes(since int64) (n int64) {
 			if info.Kind != KindTable || i < 0 {
 				continue
 			}
-			if t := &m.Layout.Tables[i]; t.Lasts == 0 && (since == 0 || t.Average || m.writtenAfter(&info, since)) {
-				n += info.currentRows() * int64(8+4*t.Dim)
+			if t := &m.Layout.Tables[i]; t.Lasts == 0 && (since == 0 || t.Average || m.isBlobWrittenAfter(&info, since)) {
+				n += info.rowsInListedShards() * int64(8+4*t.Dim)
 			}
 		}
 	}
 	return n
 }
 
-// RowsByShard returns an estimate of the memory that the table rows of each shard need in a parameter server, in bytes. It errs on the
+// RowBytesByShard returns an estimate of the memory that the table rows of each shard need in a parameter server, in bytes. It errs on the
 // low side: it counts only the largest blob of each table, and no index.
-func (m *Manifest) RowsByShard() map[int]int64 {
+func (m *Manifest) RowBytesByShard() map[int]int64 {
 	bytes := map[int]int64{}
 	for _, p := range m.Parts {
 		for _, s := range p.Shards {
@@ -115,8 +115,8 @@ func (m *Manifest) RowsByShard() map[int]int64 {
 	return bytes
 }
 
-// currentRows returns the number of rows in the blob that belong to the shards listed in b.Shards.
-func (b *Blob) currentRows() (n int64) {
+// rowsInListedShards returns the number of rows in the blob that belong to the shards listed in b.Shards.
+func (b *Blob) rowsInListedShards() (n int64) {
 	if len(b.ShardRows) == 0 {
 		return b.Rows
 	}
@@ -126,10 +126,10 @@ func (b *Blob) currentRows() (n int64) {
 	return n
 }
 
-// writtenAfter reports whether a blob of m was written for a later snapshot than number since.
-func (m *Manifest) writtenAfter(info *Blob, since int64) bool {
+// isBlobWrittenAfter reports whether a blob of m was written for a later snapshot than number since.
+func (m *Manifest) isBlobWrittenAfter(info *Blob, since int64) bool {
 	digits, _, _ := strings.Cut(strings.TrimPrefix(info.Name, "jobs/"+m.Job+"/snapshot/"), "/")
-	n, ok := ParseNumber(digits)
+	n, ok := ParseRecordNumber(digits)
 	return !ok || n > since
 }
 
@@ -191,16 +191,16 @@ func (e *exporter) readChanges(ctx context.Context, b *blob.Bucket, m *Manifest,
 			if table < 0 { // tables of windowed aggregates are not part of a version
 				continue
 			}
-			newer := m.Layout.Tables[table].Average || m.writtenAfter(&info, since)
+			newer := m.Layout.Tables[table].Average || m.isBlobWrittenAfter(&info, since)
 			var whole, layered []Blob
 			for _, s := range info.Shards { // a table's blobs come oldest first
 				switch {
 				case !newer:
 					e.layered[table][s] = true
 				case e.layered[table][s]:
-					layered = KeepBlobs(layered, []Blob{info}, s)
+					layered = AppendReusedBlobs(layered, []Blob{info}, s)
 				default:
-					whole = KeepBlobs(whole, []Blob{info}, s)
+					whole = AppendReusedBlobs(whole, []Blob{info}, s)
 				}
 			}
 			parts[i].Blobs, changed = append(parts[i].Blobs, whole...), append(changed, layered...)
@@ -211,7 +211,7 @@ func (e *exporter) readChanges(ctx context.Context, b *blob.Bucket, m *Manifest,
 	}
 	for _, info := range changed {
 		table := e.files.tableIndex(info.Table)
-		err := eachPage(ctx, b, info, m.Layout.Tables[table], func(p *tablePage) (err error) {
+		err := forEachTablePage(ctx, b, info, m.Layout.Tables[table], func(p *tablePage) (err error) {
 			run := sparse.Rows{Dim: m.Layout.Tables[table].Dim}
 			if p.rows == nil {
 				run.Gone = slices.Clone(p.ids)
@@ -228,9 +228,9 @@ func (e *exporter) readChanges(ctx context.Context, b *blob.Bucket, m *Manifest,
 	return nil
 }
 
-// eachPage verifies a table blob of a snapshot, and calls f with each record batch of the shards in info.Shards. The
+// forEachTablePage verifies a table blob of a snapshot, and calls f with each record batch of the shards in info.Shards. The
 // page is reused between calls.
-func eachPage(ctx context.Context, b *blob.Bucket, info Blob, t TableLayout, f func(p *tablePage) error) error {
+func forEachTablePage(ctx context.Context, b *blob.Bucket, info Blob, t TableLayout, f func(p *tablePage) error) error {
 	l := newLayer(info, func(ctx context.Context) ([]byte, error) { return readVerifiedBlob(ctx, b, info) })
 	var page tablePage
 	for _, shard := range info.Shards {
@@ -253,19 +253,19 @@ func eachPage(ctx context.Context, b *blob.Bucket, info Blob, t TableLayout, f f
 // mergedRows returns the rows read for a table as one sorted run, together with the ids deleted since the earlier snapshot.
 func (e *exporter) mergedRows(table int) sparse.Rows {
 	dim := e.files.Tables[table].Dim
-	changes := sparse.Merge(dim, e.changes[table], sparse.HeapAllocator{})
+	changes := sparse.MergeSortedRuns(dim, e.changes[table], sparse.HeapAllocator{})
 	e.changes[table] = nil
 	if e.onlyDiffering {
 		changes = changes.ChangedFrom(e.old[table])
 	}
 	runs := append(e.whole[table], changes, sparse.Rows{Dim: dim, Gone: e.deletedIDs(table)})
 	e.whole[table], e.wholeIDs[table] = nil, nil
-	return sparse.Merge(dim, runs, sparse.HeapAllocator{})
+	return sparse.MergeSortedRuns(dim, runs, sparse.HeapAllocator{})
 }
 
-// mayLoseRows reports whether rows of the earlier snapshot's table may be missing from this snapshot. If this snapshot
+// mayHaveDeletedRows reports whether rows of the earlier snapshot's table may be missing from this snapshot. If this snapshot
 // descends from the earlier one, only expiry removes rows.
-func (e *exporter) mayLoseRows(table int) bool {
+func (e *exporter) mayHaveDeletedRows(table int) bool {
 	return e.old[table] != nil && (!e.continues || e.layout.Tables[table].Uses)
 }
 
@@ -276,7 +276,7 @@ func (e *exporter) deletedIDs(table int) (gone []uint64) {
 	for s := range layered {
 		layered[s] = e.layered[table][s]
 	}
-	if !e.mayLoseRows(table) || !slices.Contains(layered, false) {
+	if !e.mayHaveDeletedRows(table) || !slices.Contains(layered, false) {
 		return nil
 	}
 	for _, l := range old.Layers() {

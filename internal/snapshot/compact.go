@@ -25,7 +25,7 @@ type CompactionLimits struct {
 	// extra file would cost more.
 	Small int64
 	// Merged is a threshold on the size of a table's current rows, in bytes. A table of at least this size has its
-	// newest layers merged (see mergeLayers) instead of being rewritten in full.
+	// newest layers merged (see planLayerMerge) instead of being rewritten in full.
 	Merged int64
 }
 

@@ -10,9 +10,9 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// StoreError wraps a bucket's error with the operation, the blob name and the matching tidemill error kind. Context
+// WrapStoreError wraps a bucket's error with the operation, the blob name and the matching tidemill error kind. Context
 // errors get no kind.
-func StoreError(op, name string, err error) error {
+func WrapStoreError(op, name string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -40,12 +40,12 @@ func StoreError(op, name string, err error) error {
 	}
 }
 
-// createError is StoreError for a create-only write, where a failed precondition means that the blob already exists.
-func createError(name string, err error) error {
+// wrapCreateError is WrapStoreError for a create-only write, where a failed precondition means that the blob already exists.
+func wrapCreateError(name string, err error) error {
 	if gcerrors.Code(err) == gcerrors.FailedPrecondition && !errors.Is(err, tidemill.ErrUnavailable) {
 		return fmt.Errorf("create blob %s: %w", name, tidemill.ErrExists)
 	}
-	return StoreError("create", name, err)
+	return WrapStoreError("create", name, err)
 }
 
 // kinds lists the error kinds that Tidemill's own store drivers may already have attached.

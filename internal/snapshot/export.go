@@ -13,12 +13,12 @@ import (
 	"github.com/tidemill/tidemill/internal/sparse"
 )
 
-// CatchUp writes to dst the moving average of a weight that was constant for the last age examples:
+// AdvanceMovingAverage writes to dst the moving average of a weight that was constant for the last age examples:
 //
 //	dst[i] = average[i] + (weight[i] − average[i])·(1 − decay^age)
 //
-// CatchUp computes in float64. All slices have the same length, and dst may be the same slice as average.
-func CatchUp(dst, weight, average []float32, decay float64, age uint64) {
+// AdvanceMovingAverage computes in float64. All slices have the same length, and dst may be the same slice as average.
+func AdvanceMovingAverage(dst, weight, average []float32, decay float64, age uint64) {
 	// The conversions keep a compiler from fusing multiplication and addition: the bits are the
 	// same on every platform.
 	k := float64(1 - math.Pow(decay, float64(age)))
@@ -27,13 +27,13 @@ func CatchUp(dst, weight, average []float32, decay float64, age uint64) {
 	}
 }
 
-// Export reads a committed snapshot and returns the files that serving needs. With averaging, each parameter's value is
+// ExportVersion reads a committed snapshot and returns the files that serving needs. With averaging, each parameter's value is
 // its average, caught up to m.Examples; otherwise it is its weight. A block that no shard holds gets its initial
 // values, as it would from a pull.
 //
 // The caller must fill in Version.Number, Version.Parent and Probes. Export verifies every blob and compares the
 // state's digest with the manifest's; a mismatch wraps tidemill.ErrCorrupt.
-func Export(ctx context.Context, b *blob.Bucket, m *Manifest) (*VersionFiles, error) {
+func ExportVersion(ctx context.Context, b *blob.Bucket, m *Manifest) (*VersionFiles, error) {
 	e, err := newExporter(m)
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func newExporter(m *Manifest) (*exporter, error) {
 			break
 		}
 		if t.Average && !e.averaged {
-			return nil, errNoDecay("table", t.Name)
+			return nil, missingAveragingDecayError("table", t.Name)
 		}
 		e.files.Tables = append(e.files.Tables, VersionTable{TableSpec: t.TableSpec})
 		e.layered, e.wholeIDs = append(e.layered, map[int]bool{}), append(e.wholeIDs, map[int][]uint64{})
@@ -87,22 +87,22 @@ func newExporter(m *Manifest) (*exporter, error) {
 	}
 	for _, t := range m.Layout.Tensors {
 		if t.Average && !e.averaged {
-			return nil, errNoDecay("tensor", t.Name)
+			return nil, missingAveragingDecayError("tensor", t.Name)
 		}
 		values := make([]float32, t.Len())
 		t.Init.Fill(values, m.Spec.Seed, tidemill.Hash(t.Name), 0, 0)
-		e.files.Tensors = append(e.files.Tensors, FrozenTensor{TensorSpec: t.TensorSpec, Values: values})
+		e.files.Tensors = append(e.files.Tensors, VersionTensor{TensorSpec: t.TensorSpec, Values: values})
 	}
 	return e, nil
 }
 
-func errNoDecay(what, name string) error {
+func missingAveragingDecayError(what, name string) error {
 	return tidemill.Invalid("%s %q has averaged weights, but the spec does not configure averaging", "set optimizer.average", what, name)
 }
 
-// Verify reads a committed snapshot in full and compares its digest with the manifest's. If it finds damage, the error
+// VerifyDigest reads a committed snapshot in full and compares its digest with the manifest's. If it finds damage, the error
 // names the blob and wraps tidemill.ErrCorrupt.
-func Verify(ctx context.Context, b *blob.Bucket, m *Manifest) error {
+func VerifyDigest(ctx context.Context, b *blob.Bucket, m *Manifest) error {
 	if err := m.Validate(); err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ type exporter struct {
 	layered  []map[int]bool     // set of shards for which only the changed rows are read
 	changes  [][]sparse.Rows    // changed rows of the shards that are not read in full, oldest first
 	whole    [][]sparse.Rows    // rows of the shards that are read in full
-	wholeIDs []map[int][]uint64 // sorted ids of each shard that is read in full; set only if rows may have been deleted (see mayLoseRows)
+	wholeIDs []map[int][]uint64 // sorted ids of each shard that is read in full; set only if rows may have been deleted (see mayHaveDeletedRows)
 }
 
 // examplesSinceAveraged returns the number of examples trained since an average was last caught up.
@@ -187,7 +187,7 @@ func (e *exporter) Rows(shard, table int, ids []uint64, rows []float32) error {
 	if old := e.old[table]; err == nil && old != nil && e.onlyDiffering {
 		run = run.ChangedFrom(old)
 	}
-	if e.mayLoseRows(table) {
+	if e.mayHaveDeletedRows(table) {
 		e.wholeIDs[table][shard] = append(e.wholeIDs[table][shard], ids...)
 	}
 	e.whole[table] = append(e.whole[table], run)
@@ -208,7 +208,7 @@ func (e *exporter) servingWeights(table int, ids []uint64, rows []float32) (spar
 		if err != nil {
 			return run, err
 		}
-		CatchUp(w, t.Weight(row), t.AveragedWeights(row), e.decay, age)
+		AdvanceMovingAverage(w, t.Weight(row), t.AveragedWeights(row), e.decay, age)
 	}
 	format, _ := quant.Parse(t.Values)
 	if e.pack && !t.Average {
@@ -230,7 +230,7 @@ func (e *exporter) Block(shard int, b Block) error {
 	if err != nil {
 		return err
 	}
-	CatchUp(dst, b.Weight, b.Average, e.decay, age)
+	AdvanceMovingAverage(dst, b.Weight, b.Average, e.decay, age)
 	return nil
 }
 

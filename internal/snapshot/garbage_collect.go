@@ -27,13 +27,13 @@ type collectionRecord struct {
 
 const collectionFormat = 1
 
-// Collector deletes the snapshot files of a job that are no longer needed. Any number of collectors may run at the same
+// GarbageCollector deletes the snapshot files of a job that are no longer needed. Any number of collectors may run at the same
 // time, in any processes. A collector that was paused or lost leadership does no harm.
 //
 // A collector cannot race with NewSavepoint, because both write before they read. The collector records the snapshots
 // that it will delete, and then lists the savepoints. NewSavepoint writes its record, and then checks whether the
 // snapshot was collected. So at least one of them sees the other and backs off.
-type Collector struct {
+type GarbageCollector struct {
 	bucket *blob.Bucket
 	job    string
 	by     string
@@ -45,8 +45,8 @@ type Collector struct {
 	damaged map[string][]int64
 }
 
-// NewCollector returns a collector for a job's snapshots. by identifies the collector in the records that it writes.
-func NewCollector(b *blob.Bucket, job, by string) (*Collector, error) {
+// NewGarbageCollector returns a collector for a job's snapshots. by identifies the collector in the records that it writes.
+func NewGarbageCollector(b *blob.Bucket, job, by string) (*GarbageCollector, error) {
 	chain, err := ManifestChain(b, job)
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func NewCollector(b *blob.Bucket, job, by string) (*Collector, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Collector{bucket: b, job: job, by: by, chain: chain, taken: taken, seen: map[int64]ChainRecord{}, damaged: map[string][]int64{}}, nil
+	return &GarbageCollector{bucket: b, job: job, by: by, chain: chain, taken: taken, seen: map[int64]ChainRecord{}, damaged: map[string][]int64{}}, nil
 }
 
 func collectionChain(b *blob.Bucket, job string) (*Chain, error) {
@@ -105,7 +105,7 @@ func lastCollection(ctx context.Context, c *Chain, job string) (int64, Collected
 
 func decodeCollection(data []byte) (*collectionRecord, error) {
 	rec := new(collectionRecord)
-	if err := Unseal(data, rec); err != nil {
+	if err := DecodeChecksummed(data, rec); err != nil {
 		return nil, err
 	}
 	if rec.Format != collectionFormat {
@@ -119,10 +119,10 @@ func decodeCollection(data []byte) (*collectionRecord, error) {
 	return rec, nil
 }
 
-// CheckKept returns an error that wraps tidemill.ErrNotFound if snapshot n of a job has been collected. If the
+// CheckNotGarbageCollected returns an error that wraps tidemill.ErrNotFound if snapshot n of a job has been collected. If the
 // collection record is damaged, it returns nil. The presence of the snapshot's blobs then gives the same answer, except
 // for blobs that are being deleted right now, and reading those fails.
-func CheckKept(ctx context.Context, b *blob.Bucket, job string, n int64) error {
+func CheckNotGarbageCollected(ctx context.Context, b *blob.Bucket, job string, n int64) error {
 	taken, err := CollectedSnapshots(ctx, b, job)
 	if errors.Is(err, tidemill.ErrCorrupt) {
 		return nil
@@ -136,7 +136,7 @@ func CheckKept(ctx context.Context, b *blob.Bucket, job string, n int64) error {
 	return nil
 }
 
-// CollectionStats counts the items that one run of a Collector removed.
+// CollectionStats counts the items that one run of a GarbageCollector removed.
 type CollectionStats struct {
 	Snapshots int // number of snapshots that can no longer be restored
 	Records   int // number of manifests and fences removed from the chain
@@ -152,7 +152,7 @@ type CollectionStats struct {
 // After an error some garbage remains, and a later run removes it.
 //
 // If the newest manifest cannot be read, its blobs are unknown, so Run deletes nothing and returns tidemill.ErrCorrupt.
-func (c *Collector) Run(ctx context.Context, keep int, needed func(context.Context) (map[int64]bool, error), at time.Time) (CollectionStats, error) {
+func (c *GarbageCollector) Run(ctx context.Context, keep int, needed func(context.Context) (map[int64]bool, error), at time.Time) (CollectionStats, error) {
 	for {
 		out, err := c.run(ctx, keep, needed, at)
 		if !errors.Is(err, tidemill.ErrExists) {
@@ -162,7 +162,7 @@ func (c *Collector) Run(ctx context.Context, keep int, needed func(context.Conte
 	}
 }
 
-func (c *Collector) run(ctx context.Context, keep int, needed func(context.Context) (map[int64]bool, error), at time.Time) (CollectionStats, error) {
+func (c *GarbageCollector) run(ctx context.Context, keep int, needed func(context.Context) (map[int64]bool, error), at time.Time) (CollectionStats, error) {
 	var done CollectionStats
 	records, err := c.summarizeRecords(ctx)
 	if err != nil || len(records) == 0 {
@@ -185,7 +185,7 @@ func (c *Collector) run(ctx context.Context, keep int, needed func(context.Conte
 		return done, err
 	}
 	if unknown != nil {
-		was = inferCollection(records, names)
+		was = inferCollectionRecord(records, names)
 	}
 	held, err := c.pinnedSnapshots(ctx, needed)
 	if err != nil {
@@ -203,7 +203,7 @@ func (c *Collector) run(ctx context.Context, keep int, needed func(context.Conte
 		}
 	}
 	if done.Snapshots > 0 || taken.Below > was.Below || unknown != nil {
-		record, err := Seal(&collectionRecord{Format: collectionFormat, Job: c.job, CollectedSet: taken, By: c.by, At: at.Round(0).UTC()})
+		record, err := EncodeChecksummed(&collectionRecord{Format: collectionFormat, Job: c.job, CollectedSet: taken, By: c.by, At: at.Round(0).UTC()})
 		if err != nil {
 			return done, err
 		}
@@ -212,7 +212,7 @@ func (c *Collector) run(ctx context.Context, keep int, needed func(context.Conte
 		}
 		seq++
 	}
-	// List the savepoints again now that the collection is recorded (see Collector). The chain must be read after the
+	// List the savepoints again now that the collection is recorded (see GarbageCollector). The chain must be read after the
 	// savepoints.
 	if held, err = c.pinnedSnapshots(ctx, needed); err != nil {
 		return CollectionStats{}, err
@@ -251,7 +251,7 @@ func (c *Collector) run(ctx context.Context, keep int, needed func(context.Conte
 		done.Records++
 	}
 	for _, name := range names {
-		if n, ok := orderFolder(name, c.chain.prefix); ok && n < below {
+		if n, ok := snapshotOfRowOrderFile(name, c.chain.prefix); ok && n < below {
 			if err := c.remove(ctx, name); err != nil {
 				return done, err
 			}
@@ -276,12 +276,12 @@ func (c *Collector) run(ctx context.Context, keep int, needed func(context.Conte
 }
 
 // pinnedSnapshots returns the numbers of the snapshots that savepoints pin or that the caller needs.
-func (c *Collector) pinnedSnapshots(ctx context.Context, needed func(context.Context) (map[int64]bool, error)) (map[int64]bool, error) {
+func (c *GarbageCollector) pinnedSnapshots(ctx context.Context, needed func(context.Context) (map[int64]bool, error)) (map[int64]bool, error) {
 	held, unread, err := PinnedSnapshots(ctx, c.bucket, c.job)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.trackDamaged(ctx, unread); err != nil {
+	if err := c.trackDamagedSavepoints(ctx, unread); err != nil {
 		return nil, err
 	}
 	for _, numbers := range c.damaged {
@@ -299,9 +299,9 @@ func (c *Collector) pinnedSnapshots(ctx context.Context, needed func(context.Con
 	return held, err
 }
 
-// trackDamaged updates c.damaged from the names of the damaged savepoints. A newly found one may pin any snapshot that
+// trackDamagedSavepoints updates c.damaged from the names of the damaged savepoints. A newly found one may pin any snapshot that
 // exists now, after the savepoints were listed.
-func (c *Collector) trackDamaged(ctx context.Context, unread []string) error {
+func (c *GarbageCollector) trackDamagedSavepoints(ctx context.Context, unread []string) error {
 	maps.DeleteFunc(c.damaged, func(name string, _ []int64) bool { return !slices.Contains(unread, name) })
 	for _, name := range unread {
 		if c.damaged[name] != nil {
@@ -318,7 +318,7 @@ func (c *Collector) trackDamaged(ctx context.Context, unread []string) error {
 
 // damageWarning returns a message about the damaged records that hinder collection, or "". Its argument is the error from
 // reading the last collection record.
-func (c *Collector) damageWarning(unknown error) string {
+func (c *GarbageCollector) damageWarning(unknown error) string {
 	var out []string
 	if unknown != nil {
 		out = append(out, "the garbage collection record is damaged, so the deleted snapshots were inferred from missing files: "+unknown.Error())
@@ -331,7 +331,7 @@ func (c *Collector) damageWarning(unknown error) string {
 }
 
 // summarizeRecords returns a summary of each record in the chain. Records never change, so they are cached.
-func (c *Collector) summarizeRecords(ctx context.Context) ([]ChainRecord, error) {
+func (c *GarbageCollector) summarizeRecords(ctx context.Context) ([]ChainRecord, error) {
 	numbers, err := c.chain.List(ctx, 0)
 	if err != nil {
 		return nil, err
@@ -359,9 +359,9 @@ func (c *Collector) summarizeRecords(ctx context.Context) ([]ChainRecord, error)
 	return out, nil
 }
 
-func (c *Collector) remove(ctx context.Context, name string) error {
+func (c *GarbageCollector) remove(ctx context.Context, name string) error {
 	if err := c.bucket.Delete(ctx, name); err != nil && gcerrors.Code(err) != gcerrors.NotFound {
-		return StoreError("delete", name, err)
+		return WrapStoreError("delete", name, err)
 	}
 	return nil
 }

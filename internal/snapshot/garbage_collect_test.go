@@ -279,7 +279,7 @@ func TestCollectors(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range 2 {
 		wg.Go(func() {
-			c, err := NewCollector(b, "job", fmt.Sprint("trainer", i))
+			c, err := NewGarbageCollector(b, "job", fmt.Sprint("trainer", i))
 			for err == nil && ctx.Err() == nil {
 				_, err = c.Run(ctx, 3, nil, time.Unix(1, 0))
 			}
@@ -300,7 +300,7 @@ func TestCollectors(t *testing.T) {
 		switch {
 		case err == nil:
 			granted = append(granted, n)
-			must(t, Verify(ctx, b, m))
+			must(t, VerifyDigest(ctx, b, m))
 		case !errors.Is(err, tidemill.ErrNotFound):
 			t.Fatal(err)
 		}
@@ -313,12 +313,12 @@ func TestCollectors(t *testing.T) {
 			must(t, err)
 			m, err := ReadManifest(ctx, chain, sp.Snapshot)
 			must(t, err)
-			must(t, Verify(ctx, b, m))
+			must(t, VerifyDigest(ctx, b, m))
 		}
 	}
 	stop()
 	wg.Wait()
-	c, err := NewCollector(b, "job", "last")
+	c, err := NewGarbageCollector(b, "job", "last")
 	must(t, err)
 	if _, err := c.Run(context.Background(), 3, nil, time.Unix(3, 0)); err != nil {
 		t.Fatal(err)
@@ -333,7 +333,7 @@ func TestCollectors(t *testing.T) {
 	whole := 0
 	for n := int64(1); n <= 30; n++ {
 		if taken.Has(n) {
-			if err := CheckKept(context.Background(), b, "job", n); !errors.Is(err, tidemill.ErrNotFound) {
+			if err := CheckNotGarbageCollected(context.Background(), b, "job", n); !errors.Is(err, tidemill.ErrNotFound) {
 				t.Errorf("snapshot %d was taken: %v", n, err)
 			}
 			continue
@@ -341,7 +341,7 @@ func TestCollectors(t *testing.T) {
 		whole++
 		m, err := ReadManifest(context.Background(), chain, n)
 		must(t, err)
-		must(t, Verify(context.Background(), b, m))
+		must(t, VerifyDigest(context.Background(), b, m))
 	}
 	if whole < 3 || whole > 3+len(granted) {
 		t.Errorf("%d snapshots are whole", whole)
@@ -362,7 +362,7 @@ type collectedJob struct {
 	t     *testing.T
 	b     *blob.Bucket
 	chain *Chain
-	c     *Collector
+	c     *GarbageCollector
 	state state
 	last  *Manifest
 }
@@ -372,7 +372,7 @@ func newCollectedJob(t *testing.T) *collectedJob {
 	t.Cleanup(func() { must(t, b.Close()) })
 	chain, err := ManifestChain(b, "job")
 	must(t, err)
-	c, err := NewCollector(b, "job", "t")
+	c, err := NewGarbageCollector(b, "job", "t")
 	must(t, err)
 	return &collectedJob{t: t, b: b, chain: chain, c: c, state: oneTable(3)}
 }
@@ -399,7 +399,7 @@ func (g *collectedJob) whole() (out []int64) {
 	g.t.Helper()
 	for n := int64(1); n <= g.last.Number; n++ {
 		m, err := ReadManifest(ctx, g.chain, n)
-		if err == nil && Verify(ctx, g.b, m) == nil {
+		if err == nil && VerifyDigest(ctx, g.b, m) == nil {
 			out = append(out, n)
 		}
 	}
@@ -472,7 +472,7 @@ func TestCollectorsSpareWhatADamagedSavepointMayKeep(t *testing.T) {
 }
 
 func FuzzDecodeCollection(f *testing.F) {
-	good, err := Seal(&collectionRecord{Format: collectionFormat, Job: "job", CollectedSet: CollectedSet{Below: 3, Snapshots: []int64{4, 7}}, By: "t", At: time.Unix(1, 0).UTC()})
+	good, err := EncodeChecksummed(&collectionRecord{Format: collectionFormat, Job: "job", CollectedSet: CollectedSet{Below: 3, Snapshots: []int64{4, 7}}, By: "t", At: time.Unix(1, 0).UTC()})
 	must(f, err)
 	f.Add(good)
 	f.Fuzz(func(t *testing.T, data []byte) {

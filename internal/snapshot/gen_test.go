@@ -357,7 +357,7 @@ func (s state) manifest(number int64, parts []Part) *Manifest {
 		Spec:     tidemill.Spec{Model: "model", Shards: s.v, Seed: 7},
 		Schema:   []byte("schema"), WatermarkMS: 12345,
 		Metrics: map[string]float64{"loss": 0.25, "auc": 0.75},
-		Layout:  s.layout, Parts: parts, Digest: SumParts(parts), Created: time.Date(2024, 5, 6, 7, 8, 9, 10, time.UTC),
+		Layout:  s.layout, Parts: parts, Digest: DigestOfParts(parts), Created: time.Date(2024, 5, 6, 7, 8, 9, 10, time.UTC),
 	}
 	for _, t := range s.layout.Tables {
 		if t.Average {

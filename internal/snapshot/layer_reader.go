@@ -145,7 +145,7 @@ func (l *layer) buildIndex(ctx context.Context, t TableLayout) error {
 	}
 	want := tableSchema(t)
 	if l.info.Kind == KindRemoved {
-		want = removedSchema(t.Name)
+		want = deletedRowsSchema(t.Name)
 	}
 	if l.file, err = openArrow(data, want); err != nil {
 		return CorruptError(l.info.Name, "%v", err)
@@ -190,7 +190,7 @@ func (l *layer) buildIndex(ctx context.Context, t TableLayout) error {
 func (l *shardFile) decode(p *tablePage, i int, t TableLayout) error {
 	err := l.file.read(i, func(rec arrow.RecordBatch) error {
 		if l.info.Kind == KindRemoved {
-			return p.decodeIDs(rec)
+			return p.decodeDeletedIDs(rec)
 		}
 		return p.decode(rec, t)
 	})
@@ -209,7 +209,7 @@ func (r *shardReader) deliverShard(ctx context.Context, shard int) error {
 	if low.info.Kind == KindRemoved {
 		return CorruptError(low.info.Name, "it deletes rows of shard %d, but no earlier file has rows of that shard", shard)
 	}
-	width, limit := t.Width(), batchRows(t.Width())
+	width, limit := t.Width(), rowsPerRecordBatch(t.Width())
 	r.ids, r.rows = r.ids[:0], r.rows[:0]
 	flush := func() error {
 		if len(r.ids) == 0 {
@@ -319,8 +319,8 @@ type tablePage struct {
 	spare []float32 // row buffer, kept for reuse while the page lists deleted rows and therefore has no values
 }
 
-// decodeIDs decodes a batch that lists deleted rows.
-func (p *tablePage) decodeIDs(rec arrow.RecordBatch) error {
+// decodeDeletedIDs decodes a batch that lists deleted rows.
+func (p *tablePage) decodeDeletedIDs(rec arrow.RecordBatch) error {
 	if p.rows != nil {
 		p.spare, p.rows = p.rows, nil
 	}
@@ -377,7 +377,7 @@ func (p *tablePage) decode(rec arrow.RecordBatch, t TableLayout) error {
 			t.SetAveragedAt(row, at[i])
 		}
 		if t.Uses {
-			t.PutUses(row, uses[i])
+			t.SetUsageBits(row, uses[i])
 		}
 	}
 	return nil

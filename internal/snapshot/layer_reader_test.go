@@ -22,7 +22,7 @@ import (
 // which shards move. Every snapshot must read back with the right rows and digest, and must stay readable after later
 // ones are written.
 func TestLayers(t *testing.T) {
-	testrun.FewChecks(t, testrun.SlowSize(t, 6, 25))
+	testrun.LimitPropertyChecks(t, testrun.SlowSize(t, 6, 25))
 	layers := 0
 	rapid.Check(t, func(r *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(r, "seed"), 5))
@@ -95,7 +95,7 @@ func TestLayers(t *testing.T) {
 					r.Fatalf("shard %d of snapshot %d reads back otherwise", shard, number)
 				}
 			}
-			if got, want := SumParts(parts), s.digest(); got != want {
+			if got, want := DigestOfParts(parts), s.digest(); got != want {
 				r.Fatalf("snapshot %d has digest %s, want %s", number, got, want)
 			}
 			if rng.IntN(4) > 0 { // three in four attempts are committed
@@ -133,7 +133,7 @@ func sameBits(a, b []float32) bool {
 // TestCompactBounds checks that, for any pattern of changes, a restore reads a limited number of blobs and at most
 // about twice the live size. Over time, the bytes written must not greatly exceed the bytes changed.
 func TestCompactBounds(t *testing.T) {
-	testrun.FewChecks(t, 25)
+	testrun.LimitPropertyChecks(t, 25)
 	const row = 138
 	rapid.Check(t, func(r *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(r, "seed"), 6))
@@ -200,8 +200,8 @@ func TestLayersRefuse(t *testing.T) {
 	base := s.write(t, b, 1, 1, nil)[0]
 	rows := newTestRows(3, s.rows[0][0], map[uint64]bool{2: true}, nil)
 	p, err := func() (Part, error) {
-		q := &plannedBlob{blob: Blob{Name: "removed", Kind: KindRemoved, Table: "t"}, shards: []pieceShard{{image: ShardImage{Tables: []TableImage{{Rows: rows, Removed: []uint64{3}}}}}}}
-		err := q.write(ctx, newTarget(b), s.layout.Tables[0], make([]Digest, 1), nil)
+		q := &plannedBlob{blob: Blob{Name: "removed", Kind: KindRemoved, Table: "t"}, shards: []plannedBlobShard{{image: ShardImage{Tables: []TableImage{{Rows: rows, Removed: []uint64{3}}}}}}}
+		err := q.write(ctx, newWriteTarget(b), s.layout.Tables[0], make([]Digest, 1), nil)
 		return Part{Shards: base.Shards, Blobs: []Blob{base.Blobs[0], q.blob}}, err
 	}()
 	must(t, err)
@@ -239,11 +239,11 @@ func TestReadsFormat1(t *testing.T) {
 			m.Parts[i].Blobs[k].ShardRows = nil
 		}
 	}
-	record, err := Seal(m)
+	record, err := EncodeChecksummed(m)
 	must(t, err)
 	got, err := DecodeManifest(record)
 	must(t, err)
-	must(t, Verify(ctx, b, got))
+	must(t, VerifyDigest(ctx, b, got))
 	if _, known := ShardDigest(got.Parts, 0); known {
 		t.Error("a manifest of format 1 has no digest of a shard")
 	}
@@ -257,8 +257,8 @@ func FuzzLayers(f *testing.F) {
 	base := s.write(f, b, 1, 1, nil)[0]
 	low, err := b.ReadAll(ctx, base.Blobs[0].Name)
 	must(f, err)
-	q := &plannedBlob{blob: Blob{Name: "removed", Kind: KindRemoved, Table: "t"}, shards: []pieceShard{{image: ShardImage{Tables: []TableImage{{Removed: []uint64{3, 9}}}}}}}
-	must(f, q.write(ctx, newTarget(b), s.layout.Tables[0], make([]Digest, 1), nil))
+	q := &plannedBlob{blob: Blob{Name: "removed", Kind: KindRemoved, Table: "t"}, shards: []plannedBlobShard{{image: ShardImage{Tables: []TableImage{{Removed: []uint64{3, 9}}}}}}}
+	must(f, q.write(ctx, newWriteTarget(b), s.layout.Tables[0], make([]Digest, 1), nil))
 	gone, err := b.ReadAll(ctx, "removed")
 	must(f, err)
 	must(f, b.Close())

@@ -29,7 +29,7 @@ type Manifest struct {
 
 	// Ancestor is the snapshot from which this lineage (one continuous history of training) was warm-started. Every
 	// manifest of the lineage repeats it. It is nil if the lineage started from scratch.
-	Ancestor *Ancestor `json:"ancestor,omitempty"`
+	Ancestor *WarmStartAncestor `json:"ancestor,omitempty"`
 
 	StreamTopic    string `json:"stream_topic,omitempty"`
 	StreamIdentity string `json:"stream_identity,omitempty"`
@@ -47,8 +47,8 @@ type Manifest struct {
 	// It holds each lane's offset at Cut, like Assignment.Lanes. The partition numbers in Schedule then denote lanes
 	// and partitions of other topics (see order.PartMap). Order refers to the file with the row order of the rounds in
 	// Schedule, if there were any.
-	Lanes tidemill.Cut `json:"lanes,omitempty"`
-	Order *OrderFile   `json:"order,omitempty"`
+	Lanes tidemill.Cut  `json:"lanes,omitempty"`
+	Order *RowOrderFile `json:"order,omitempty"`
 	// BadRows lists, by partition and offset, the skipped rows that were not confirmed in the dead-letter topic when
 	// this snapshot began. Each such row is in at least one manifest.
 	BadRows []BadRow `json:"bad_rows,omitempty"`
@@ -80,28 +80,28 @@ type Fence struct {
 	Since int64 `json:"since,omitempty"`
 }
 
-// FencesAfter returns the value of Fence.Since for the next fence. m is the manifest that LatestRecordNumber returned, and may be
+// FirstFenceAfter returns the value of Fence.Since for the next fence. m is the manifest that LatestRecordNumber returned, and may be
 // nil.
-func FencesAfter(m *Manifest) int64 {
+func FirstFenceAfter(m *Manifest) int64 {
 	if m == nil {
 		return 1
 	}
 	return m.Number + 1
 }
 
-// BeforeFences returns the number of the newest record before fence n that is not known to be a fence, or 0 if there is
+// LastRecordBeforeFences returns the number of the newest record before fence n that is not known to be a fence, or 0 if there is
 // none. since is the fence's Since field, which may be 0.
-func BeforeFences(n, since int64) int64 {
+func LastRecordBeforeFences(n, since int64) int64 {
 	if since < 1 || since > n {
 		since = n
 	}
 	return since - 1
 }
 
-// Ancestor describes the snapshot from which a lineage (one continuous history of training) was warm-started. That
+// WarmStartAncestor describes the snapshot from which a lineage (one continuous history of training) was warm-started. That
 // snapshot normally belongs to another lineage. After classes were added to a running job, it is instead the snapshot
 // of the same lineage that was converted for the new classes.
-type Ancestor struct {
+type WarmStartAncestor struct {
 	Job       string `json:"job"`
 	Lineage   string `json:"lineage"`
 	Snapshot  int64  `json:"snapshot"`
@@ -158,7 +158,7 @@ func (m *Manifest) Bad() int64 {
 func (m *Manifest) BaselinePrediction(outputs int) (values []float32, weight float64) {
 	values = make([]float32, outputs)
 	for k := range values {
-		values[k] = float32(m.Metrics[priorMetric(k)])
+		values[k] = float32(m.Metrics[baselineMetricName(k)])
 	}
 	if weight = m.Metrics[weightMetric]; weight == 0 { // manifests from older programs have no weight
 		weight = float64(m.Examples)
@@ -166,15 +166,15 @@ func (m *Manifest) BaselinePrediction(outputs int) (values []float32, weight flo
 	return values, weight
 }
 
-// SetPrior stores the values that BaselinePrediction returns in m.Metrics.
-func (m *Manifest) SetPrior(values []float32, weight float64) {
+// SetBaselinePrediction stores the values that BaselinePrediction returns in m.Metrics.
+func (m *Manifest) SetBaselinePrediction(values []float32, weight float64) {
 	for k, v := range values {
-		m.Metrics[priorMetric(k)] = float64(v)
+		m.Metrics[baselineMetricName(k)] = float64(v)
 	}
 	m.Metrics[weightMetric] = weight
 }
 
-func priorMetric(k int) string { return fmt.Sprintf("prior_%d", k) }
+func baselineMetricName(k int) string { return fmt.Sprintf("prior_%d", k) }
 
 const weightMetric = "weight"
 
@@ -221,7 +221,7 @@ func (m *Manifest) Validate() error {
 	if len(m.BadRows) > maxListed {
 		return tidemill.Invalid("manifest %d lists %d bad rows", "snapshot more often", m.Number, len(m.BadRows))
 	}
-	if _, err := checkParts(m.Parts, func(int) bool { return false }); err != nil {
+	if _, err := blobsForWantedShards(m.Parts, func(int) bool { return false }); err != nil {
 		return tidemill.Invalid("manifest %d: %v", "give each shard in one part", m.Number, err)
 	}
 	if n, v := countShards(m.Parts, shardCount(m.Spec)), shardCount(m.Spec); n != v {
@@ -236,7 +236,7 @@ func (m *Manifest) Validate() error {
 			return tidemill.Invalid("part %d of manifest %d has %d digests for %d shards, or their sum differs from the part's digest", "give each shard's digest", i, m.Number, len(p.Digests), len(p.Shards))
 		}
 	}
-	if sum := SumParts(m.Parts); sum != m.Digest {
+	if sum := DigestOfParts(m.Parts); sum != m.Digest {
 		return tidemill.Invalid("manifest %d has digest %s, but its parts sum to %s", "use SumParts", m.Number, m.Digest, sum)
 	}
 	return nil
@@ -276,8 +276,8 @@ func ShardDigest(parts []Part, shard int) (Digest, bool) {
 	return Digest{}, false
 }
 
-// SumParts returns the digest of the state that parts hold together.
-func SumParts(parts []Part) Digest {
+// DigestOfParts returns the digest of the state that parts hold together.
+func DigestOfParts(parts []Part) Digest {
 	var d Digest
 	for _, p := range parts {
 		d.Add(p.Digest)
@@ -308,7 +308,7 @@ func (m *Manifest) Encode() ([]byte, error) {
 		return nil, err
 	}
 	out.Metrics = WithoutNonFinite(m.Metrics)
-	return Seal(&out)
+	return EncodeChecksummed(&out)
 }
 
 // WithoutNonFinite returns a copy of m without NaN and infinite values, which JSON cannot represent.
@@ -329,12 +329,12 @@ func WithoutNonFinite(m map[string]float64) map[string]float64 {
 // tidemill.ErrInvalid for an unsupported format.
 func DecodeManifest(data []byte) (*Manifest, error) {
 	m := new(Manifest)
-	err := Unseal(data, m)
+	err := DecodeChecksummed(data, m)
 	head := struct {
 		Format int `json:"format"`
 	}{m.Format}
 	if err != nil { // a newer format can also fail to decode, and must not be reported as damage
-		if err := Unseal(data, &head); err != nil {
+		if err := DecodeChecksummed(data, &head); err != nil {
 			return nil, fmt.Errorf("manifest: %w", err)
 		}
 	}
@@ -365,10 +365,10 @@ func ReadManifest(ctx context.Context, c *Chain, n int64) (*Manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	return decodeRecord(c, n, data)
+	return decodeManifestRecord(c, n, data)
 }
 
-func decodeRecord(c *Chain, n int64, data []byte) (*Manifest, error) {
+func decodeManifestRecord(c *Chain, n int64, data []byte) (*Manifest, error) {
 	m, err := DecodeManifest(data)
 	if err != nil {
 		return nil, fmt.Errorf("blob %s: %w", c.Name(n), err)
@@ -386,9 +386,9 @@ func LatestRecordNumber(ctx context.Context, c *Chain) (last int64, m *Manifest,
 	if err != nil || last == 0 {
 		return 0, nil, err
 	}
-	m, err = decodeRecord(c, last, data)
+	m, err = decodeManifestRecord(c, last, data)
 	for err == nil && m.Fence != nil {
-		n := BeforeFences(m.Number, m.Fence.Since)
+		n := LastRecordBeforeFences(m.Number, m.Fence.Since)
 		if n == 0 {
 			return last, nil, nil
 		}

@@ -29,8 +29,8 @@ func Number(n int64) string { return fmt.Sprintf("%09d", n) }
 // maxNumber is the largest nine-digit number.
 const maxNumber = 999_999_999
 
-// ParseNumber parses the output of Number for a positive number; ok is false for any other input.
-func ParseNumber(s string) (n int64, ok bool) {
+// ParseRecordNumber parses the output of Number for a positive number; ok is false for any other input.
+func ParseRecordNumber(s string) (n int64, ok bool) {
 	if len(s) != 9 {
 		return 0, false
 	}
@@ -43,19 +43,19 @@ func ParseNumber(s string) (n int64, ok bool) {
 	return n, n > 0
 }
 
-// tableBlob returns the suffix of a table blob's name in a snapshot. The table's index and first shard make it unique,
+// tableBlobSuffix returns the suffix of a table blob's name in a snapshot. The table's index and first shard make it unique,
 // and the table's name makes it readable.
-func tableBlob(i int, name string, shard int) string {
+func tableBlobSuffix(i int, name string, shard int) string {
 	return fmt.Sprintf("table-%02d-%s-s%05d.arrow", i, safeName(name), shard)
 }
 
-// removedBlob returns the name suffix of the blob that lists a table's deleted rows.
-func removedBlob(i int, name string) string {
+// deletedRowsBlobSuffix returns the name suffix of the blob that lists a table's deleted rows.
+func deletedRowsBlobSuffix(i int, name string) string {
 	return fmt.Sprintf("table-%02d-%s-removed.arrow", i, safeName(name))
 }
 
-// versionBlob returns the name suffix of a table's k-th blob in a version.
-func versionBlob(i, k int, name string) string {
+// versionBlobSuffix returns the name suffix of a table's k-th blob in a version.
+func versionBlobSuffix(i, k int, name string) string {
 	if k == 0 {
 		return fmt.Sprintf("table-%02d-%s.arrow", i, safeName(name))
 	}

@@ -37,7 +37,7 @@ func NewestIntact(ctx context.Context, b *blob.Bucket, job string) (m *Manifest,
 			continue
 		}
 		if err == nil {
-			err = Verify(ctx, b, m)
+			err = VerifyDigest(ctx, b, m)
 		}
 		switch {
 		case err == nil:

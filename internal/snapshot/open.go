@@ -67,11 +67,11 @@ func StoreURLs() []string {
 // OpenBucket opens the store at a URL; storeKinds lists the accepted forms. The error wraps tidemill.ErrInvalid for any
 // other URL, and tidemill.ErrExists for a directory that another process has locked. The caller must close the bucket.
 func OpenBucket(ctx context.Context, storeURL string) (*blob.Bucket, error) {
-	return OpenBucketFor(ctx, storeURL, FullAccess)
+	return OpenBucketForAccess(ctx, storeURL, FullAccess)
 }
 
-// OpenBucketFor is OpenBucket for a caller that needs only some permissions.
-func OpenBucketFor(ctx context.Context, storeURL string, access Access) (*blob.Bucket, error) {
+// OpenBucketForAccess is OpenBucket for a caller that needs only some permissions.
+func OpenBucketForAccess(ctx context.Context, storeURL string, access Access) (*blob.Bucket, error) {
 	forms := StoreURLs()
 	last := len(forms) - 1
 	remedy := "give " + strings.Join(forms[:last], ", ") + " or " + forms[last]
@@ -113,7 +113,7 @@ func openMemory(_ context.Context, u *url.URL, _ Access) (*blob.Bucket, error) {
 func Copy(ctx context.Context, to, from *blob.Bucket, name string) (err error) {
 	r, err := from.NewReader(ctx, name, nil)
 	if err != nil {
-		return StoreError("read", name, err)
+		return WrapStoreError("read", name, err)
 	}
 	defer r.Close()
 	// A write that is cancelled leaves nothing behind.
@@ -121,12 +121,12 @@ func Copy(ctx context.Context, to, from *blob.Bucket, name string) (err error) {
 	defer cancel()
 	w, err := to.NewWriter(ctx, name, &blob.WriterOptions{ContentType: contentType, IfNotExist: true})
 	if err != nil {
-		return createError(name, err)
+		return wrapCreateError(name, err)
 	}
 	if _, err := io.Copy(w, r); err != nil {
 		cancel()
 		_ = w.Close()
-		return StoreError("copy", name, err)
+		return WrapStoreError("copy", name, err)
 	}
-	return createError(name, w.Close())
+	return wrapCreateError(name, w.Close())
 }

@@ -37,17 +37,17 @@ type parallelHasher struct {
 	work sync.Mutex // held by the goroutine that is hashing
 
 	mu      sync.Mutex
-	ended   []*fileSum
-	files   []*fileSum // files that have queued pages
-	waiting int        // total queued bytes of all files
+	ended   []*fileHashState
+	files   []*fileHashState // files that have queued pages
+	waiting int              // total queued bytes of all files
 }
 
-func newSums() *parallelHasher {
+func newParallelHasher() *parallelHasher {
 	return &parallelHasher{together: kernel.HasSHA256() && !cpuid.CPU.Supports(cpuid.SHA)}
 }
 
-// fileSum is the running SHA-256 computation of one file.
-type fileSum struct {
+// fileHashState is the running SHA-256 computation of one file.
+type fileHashState struct {
 	in    *parallelHasher
 	into  *string
 	alone hash.Hash // standard hasher; nil if the file is hashed together with others
@@ -60,16 +60,16 @@ type fileSum struct {
 }
 
 // startFile starts the hash of a new file.
-func (s *parallelHasher) startFile() *fileSum {
+func (s *parallelHasher) startFile() *fileHashState {
 	if !s.together {
-		return &fileSum{in: s, alone: sha256.New()}
+		return &fileHashState{in: s, alone: sha256.New()}
 	}
 	// The initial hash value is from FIPS 180-4, section 5.3.3.
-	return &fileSum{in: s, state: [8]uint32{0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19}}
+	return &fileHashState{in: s, state: [8]uint32{0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19}}
 }
 
 // add takes ownership of the file's next page, which must be full, and returns an empty page.
-func (f *fileSum) add(page *[]byte) *[]byte {
+func (f *fileHashState) add(page *[]byte) *[]byte {
 	f.n += uint64(len(*page))
 	if f.alone != nil {
 		f.alone.Write(*page)
@@ -82,7 +82,7 @@ func (f *fileSum) add(page *[]byte) *[]byte {
 
 // addLastPage takes ownership of the file's last page, which may be empty. The hexadecimal hash is stored in *into by the time
 // finish returns.
-func (f *fileSum) addLastPage(page *[]byte, into *string) {
+func (f *fileHashState) addLastPage(page *[]byte, into *string) {
 	f.into = into
 	f.n += uint64(len(*page))
 	if f.alone != nil {
@@ -109,7 +109,7 @@ func (s *parallelHasher) recycle(page *[]byte) {
 
 // put queues a page of f, and hashes queued pages if they exceed backlog. If another goroutine is already hashing, put
 // waits for it only if the queue exceeds twice the backlog.
-func (s *parallelHasher) put(f *fileSum, page *[]byte) {
+func (s *parallelHasher) put(f *fileHashState, page *[]byte) {
 	s.mu.Lock()
 	if len(f.pages) == 0 {
 		s.files = append(s.files, f)
@@ -136,7 +136,7 @@ func (s *parallelHasher) finish() {
 	s.hashQueuedPages(0)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ended = slices.DeleteFunc(s.ended, func(f *fileSum) bool {
+	s.ended = slices.DeleteFunc(s.ended, func(f *fileHashState) bool {
 		if len(f.pages) > 0 { // this file ended after the hashing above, so it still has queued pages
 			return false
 		}
@@ -161,7 +161,7 @@ func (s *parallelHasher) hashQueuedPages(limit int) {
 // hashPages hashes the up to eight files with the most queued bytes in parallel, until the shortest of their first
 // pages is consumed. The caller must hold s.mu, which is released during the hashing.
 func (s *parallelHasher) hashPages() {
-	slices.SortFunc(s.files, func(a, b *fileSum) int { return cmp.Compare(b.waiting, a.waiting) })
+	slices.SortFunc(s.files, func(a, b *fileHashState) int { return cmp.Compare(b.waiting, a.waiting) })
 	var state [8][8]uint32
 	var at [8]*byte
 	files := slices.Clone(s.files[:min(len(s.files), len(at))])
@@ -175,7 +175,7 @@ func (s *parallelHasher) hashPages() {
 		}
 	}
 	s.mu.Unlock()
-	kernel.SHA256(&state, &at, n/sha256.BlockSize)
+	kernel.SHA256EightMessages(&state, &at, n/sha256.BlockSize)
 	s.mu.Lock()
 	for m, f := range files {
 		for w := range f.state {
@@ -188,5 +188,5 @@ func (s *parallelHasher) hashPages() {
 			f.pages, f.done = slices.Delete(f.pages, 0, 1), 0
 		}
 	}
-	s.files = slices.DeleteFunc(s.files, func(f *fileSum) bool { return len(f.pages) == 0 })
+	s.files = slices.DeleteFunc(s.files, func(f *fileHashState) bool { return len(f.pages) == 0 })
 }

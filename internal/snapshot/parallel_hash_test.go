@@ -19,7 +19,7 @@ func TestSums(t *testing.T) {
 		if together && !kernel.HasSHA256() {
 			t.Skip("this machine or build hashes one file at a time")
 		}
-		all := newSums()
+		all := newParallelHasher()
 		all.together = together
 		const files = 60
 		var got, want [files]string

@@ -60,7 +60,7 @@ func readParts(ctx context.Context, b *blob.Bucket, parts []Part, l Layout, want
 	if want == nil {
 		want = func(int) bool { return true }
 	}
-	wanted, err := checkParts(parts, want)
+	wanted, err := blobsForWantedShards(parts, want)
 	if err != nil {
 		return err
 	}
@@ -72,11 +72,11 @@ func readParts(ctx context.Context, b *blob.Bucket, parts []Part, l Layout, want
 		stop()
 		_ = ahead.Wait() // a fetch error has already been returned to the reader of that blob
 	}()
-	return deliverAll(ctx, s, l, want, sink, n)
+	return deliverBlobsToSink(ctx, s, l, want, sink, n)
 }
 
-// deliverAll delivers each table, reading n shards at a time, and then the dense and aux blobs.
-func deliverAll(ctx context.Context, s *prefetcher, l Layout, want func(shard int) bool, sink Sink, n int) error {
+// deliverBlobsToSink delivers each table, reading n shards at a time, and then the dense and aux blobs.
+func deliverBlobsToSink(ctx context.Context, s *prefetcher, l Layout, want func(shard int) bool, sink Sink, n int) error {
 	wanted := s.blobs
 	tables := make([][]*layer, len(l.Tables))
 	for i, info := range wanted {
@@ -110,9 +110,9 @@ func deliverAll(ctx context.Context, s *prefetcher, l Layout, want func(shard in
 	return nil
 }
 
-// checkParts returns the blobs that hold requested shards, in order. It returns tidemill.ErrCorrupt if two parts claim
+// blobsForWantedShards returns the blobs that hold requested shards, in order. It returns tidemill.ErrCorrupt if two parts claim
 // the same shard, or if a blob lists a shard that its part does not.
-func checkParts(parts []Part, want func(int) bool) ([]Blob, error) {
+func blobsForWantedShards(parts []Part, want func(int) bool) ([]Blob, error) {
 	var out []Blob
 	owner := map[int]bool{}
 	for _, p := range parts {

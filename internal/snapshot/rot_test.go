@@ -49,7 +49,7 @@ func rotStore(t *testing.T, dir string) {
 	}
 	none := func(context.Context) (map[string]bool, error) { return nil, nil }
 	versions := func(ctx context.Context) (map[string]bool, error) { return registry.GraphsInUse(ctx, b) }
-	if removed, err := snapshot.CollectGraphs(ctx, b, none, versions, "t", time.Unix(1, 0)); err != nil || removed != 1 {
+	if removed, err := snapshot.DeleteUnusedGraphs(ctx, b, none, versions, "t", time.Unix(1, 0)); err != nil || removed != 1 {
 		t.Fatalf("%d graph files were removed: %v", removed, err)
 	}
 	must(b.Close())

@@ -79,7 +79,7 @@ func RotStore(t *testing.T, dir string) {
 	second := s.manifest(4, []Part{part})
 	second.Spec.Architecture.Graph = ofSnapshots
 	must(t, Commit(ctx, chain, second))
-	must(t, Verify(ctx, b, second))
+	must(t, VerifyDigest(ctx, b, second))
 	if n := len(part.Base(0, "t")); n != 3 {
 		t.Fatalf("the second snapshot has %d layers: it should be on top of the first, with rows taken away", n)
 	}
@@ -88,7 +88,7 @@ func RotStore(t *testing.T, dir string) {
 	taken, err := collectionChain(b, "job")
 	must(t, err)
 	for n := int64(1); n <= 2; n++ { // write two collection records, as if a collector had stopped before it removed the first
-		record, err := Seal(&collectionRecord{Format: collectionFormat, Job: "job", CollectedSet: CollectedSet{Below: 1, Snapshots: []int64{1}}, By: "t"})
+		record, err := EncodeChecksummed(&collectionRecord{Format: collectionFormat, Job: "job", CollectedSet: CollectedSet{Below: 1, Snapshots: []int64{1}}, By: "t"})
 		must(t, err)
 		must(t, taken.Append(ctx, n, record))
 	}

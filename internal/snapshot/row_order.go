@@ -16,9 +16,9 @@ import (
 	"github.com/tidemill/tidemill/internal/order"
 )
 
-// OrderFile refers to the file that records the order in which a job that merges its partitions trained on its rows
+// RowOrderFile refers to the file that records the order in which a job that merges its partitions trained on its rows
 // between two snapshots. A restore does not need the file. It is kept as long as its manifest, for `tidemill rebuild`.
-type OrderFile struct {
+type RowOrderFile struct {
 	Name string `json:"name"`
 	// Sum is the XXH3-64 of the encoded order.Span, in hexadecimal. The file holds that encoding compressed with
 	// DEFLATE.
@@ -31,8 +31,8 @@ const (
 	maxOrder = 256 << 20
 )
 
-// WriteOrder writes the order of the rows trained since m's parent, and sets m.Order. It is safe to retry.
-func WriteOrder(ctx context.Context, b *blob.Bucket, m *Manifest, span order.Span) error {
+// WriteRowOrder writes the order of the rows trained since m's parent, and sets m.Order. It is safe to retry.
+func WriteRowOrder(ctx context.Context, b *blob.Bucket, m *Manifest, span order.Span) error {
 	data := span.Encode()
 	var packed bytes.Buffer
 	w, _ := flate.NewWriter(&packed, flate.BestSpeed) // errors are impossible: the level is valid, and writes to a Buffer never fail
@@ -43,12 +43,12 @@ func WriteOrder(ctx context.Context, b *blob.Bucket, m *Manifest, span order.Spa
 	if err := Create(ctx, b, name, packed.Bytes()); err != nil && !errors.Is(err, tidemill.ErrExists) {
 		return err
 	}
-	m.Order = &OrderFile{Name: name, Sum: sum}
+	m.Order = &RowOrderFile{Name: name, Sum: sum}
 	return nil
 }
 
-// ReadOrder reads and verifies the row order that WriteOrder stored.
-func ReadOrder(ctx context.Context, b *blob.Bucket, f *OrderFile) (order.Span, error) {
+// ReadRowOrder reads and verifies the row order that WriteRowOrder stored.
+func ReadRowOrder(ctx context.Context, b *blob.Bucket, f *RowOrderFile) (order.Span, error) {
 	packed, err := readAll(ctx, b, f.Name, maxOrder)
 	if err != nil {
 		return order.Span{}, err
@@ -60,11 +60,11 @@ func ReadOrder(ctx context.Context, b *blob.Bucket, f *OrderFile) (order.Span, e
 	return order.DecodeSpan(data)
 }
 
-// orderFolder returns the number of the snapshot that an order file belongs to; ok is false for any other blob.
-func orderFolder(name, prefix string) (number int64, ok bool) {
+// snapshotOfRowOrderFile returns the number of the snapshot that an order file belongs to; ok is false for any other blob.
+func snapshotOfRowOrderFile(name, prefix string) (number int64, ok bool) {
 	digits, file, _ := strings.Cut(strings.TrimPrefix(name, prefix), "/")
 	if !strings.HasSuffix(file, orderSuffix) {
 		return 0, false
 	}
-	return ParseNumber(digits)
+	return ParseRecordNumber(digits)
 }

@@ -47,9 +47,9 @@ type Savepoint struct {
 	Problem string `json:"problem,omitempty"`
 }
 
-// CheckSavepoint returns an error that wraps tidemill.ErrInvalid unless s is a valid savepoint name. The name must pass
+// CheckSavepointName returns an error that wraps tidemill.ErrInvalid unless s is a valid savepoint name. The name must pass
 // CheckName and must not be all digits, because a number denotes a snapshot.
-func CheckSavepoint(s string) error {
+func CheckSavepointName(s string) error {
 	if err := CheckName("savepoint", s); err != nil {
 		return err
 	}
@@ -66,12 +66,12 @@ func savepointPrefix(job string) (string, error) {
 	return "jobs/" + job + "/savepoint/", nil
 }
 
-func savepointName(job, name string) (string, error) {
+func savepointBlobName(job, name string) (string, error) {
 	prefix, err := savepointPrefix(job)
 	if err != nil {
 		return "", err
 	}
-	return prefix + name + ".json", CheckSavepoint(name)
+	return prefix + name + ".json", CheckSavepointName(name)
 }
 
 // NewSavepoint pins snapshot m under a name. It returns tidemill.ErrExists if the name is in use, and
@@ -84,27 +84,27 @@ func NewSavepoint(ctx context.Context, b *blob.Bucket, m *Manifest, name, by, wh
 		Format: m.minFormat(), Job: m.Job, Name: name, Snapshot: m.Number, Lineage: m.Lineage, Model: m.Model, SpecHash: m.SpecHash,
 		Cut: m.Cut.Clone(), Examples: m.Examples, Digest: m.Digest, By: by, Why: why, Created: at.Round(0).UTC(),
 	}
-	key, err := savepointName(s.Job, s.Name)
+	key, err := savepointBlobName(s.Job, s.Name)
 	if err != nil {
 		return s, err
 	}
-	record, err := Seal(&s)
+	record, err := EncodeChecksummed(&s)
 	if err != nil {
 		return s, err
 	}
 	if err := Create(ctx, b, key, record); err != nil {
 		return s, err
 	}
-	if err := stillWhole(ctx, b, m); err != nil {
+	if err := checkSnapshotStillExists(ctx, b, m); err != nil {
 		return s, errors.Join(err, DeleteSavepoint(ctx, b, s.Job, s.Name))
 	}
 	return s, nil
 }
 
-// stillWhole returns an error unless the snapshot and all its blobs still exist. It does not verify their contents;
+// checkSnapshotStillExists returns an error unless the snapshot and all its blobs still exist. It does not verify their contents;
 // readers do.
-func stillWhole(ctx context.Context, b *blob.Bucket, m *Manifest) error {
-	if err := CheckKept(ctx, b, m.Job, m.Number); err != nil {
+func checkSnapshotStillExists(ctx context.Context, b *blob.Bucket, m *Manifest) error {
+	if err := CheckNotGarbageCollected(ctx, b, m.Job, m.Number); err != nil {
 		return err
 	}
 	c, err := ManifestChain(b, m.Job)
@@ -122,7 +122,7 @@ func stillWhole(ctx context.Context, b *blob.Bucket, m *Manifest) error {
 		for _, info := range p.Blobs {
 			ok, err := b.Exists(ctx, info.Name)
 			if err != nil {
-				return StoreError("look for", info.Name, err)
+				return WrapStoreError("look for", info.Name, err)
 			}
 			if !ok {
 				return fmt.Errorf("snapshot %d of job %s is no longer kept: its file %s was deleted: %w", m.Number, m.Job, info.Name, tidemill.ErrNotFound)
@@ -135,7 +135,7 @@ func stillWhole(ctx context.Context, b *blob.Bucket, m *Manifest) error {
 // ReadSavepoint returns a job's savepoint. If there is none, the error wraps tidemill.ErrNotFound and suggests a
 // similar name. If the record is damaged, the error wraps tidemill.ErrCorrupt.
 func ReadSavepoint(ctx context.Context, b *blob.Bucket, job, name string) (Savepoint, error) {
-	key, err := savepointName(job, name)
+	key, err := savepointBlobName(job, name)
 	if err != nil {
 		return Savepoint{}, err
 	}
@@ -161,7 +161,7 @@ func ReadSavepoint(ctx context.Context, b *blob.Bucket, job, name string) (Savep
 
 func decodeSavepoint(key string, data []byte, job, name string) (Savepoint, error) {
 	var s Savepoint
-	if err := Unseal(data, &s); err != nil {
+	if err := DecodeChecksummed(data, &s); err != nil {
 		return s, fmt.Errorf("blob %s: %w", key, err)
 	}
 	if s.Format < 1 || s.Format > Format {
@@ -181,7 +181,7 @@ func savepointNames(ctx context.Context, b *blob.Bucket, job string) ([]string, 
 	var names []string
 	err = List(ctx, b, prefix, func(key string) error {
 		name, ok := strings.CutSuffix(strings.TrimPrefix(key, prefix), ".json")
-		if ok && CheckSavepoint(name) == nil {
+		if ok && CheckSavepointName(name) == nil {
 			names = append(names, name)
 		}
 		return nil
@@ -239,12 +239,12 @@ func PinnedSnapshots(ctx context.Context, b *blob.Bucket, job string) (pinned ma
 
 // DeleteSavepoint deletes a savepoint, which unpins its snapshot. It succeeds if the savepoint does not exist.
 func DeleteSavepoint(ctx context.Context, b *blob.Bucket, job, name string) error {
-	key, err := savepointName(job, name)
+	key, err := savepointBlobName(job, name)
 	if err != nil {
 		return err
 	}
 	if err := b.Delete(ctx, key); err != nil && gcerrors.Code(err) != gcerrors.NotFound {
-		return StoreError("delete", key, err)
+		return WrapStoreError("delete", key, err)
 	}
 	return nil
 }

@@ -144,7 +144,7 @@ func TestDamagedSavepoint(t *testing.T) {
 }
 
 func FuzzDecodeSavepoint(f *testing.F) {
-	good, err := Seal(&Savepoint{Format: Format, Job: "job", Name: "kept", Snapshot: 3})
+	good, err := EncodeChecksummed(&Savepoint{Format: Format, Job: "job", Name: "kept", Snapshot: 3})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -152,7 +152,7 @@ func FuzzDecodeSavepoint(f *testing.F) {
 	f.Add(good[recordMid+2:], true)
 	f.Fuzz(func(t *testing.T, data []byte, seal bool) {
 		if seal { // add a valid checksum, so that the input reaches the decoder
-			sealed, err := Seal(json.RawMessage(append([]byte("{"), data...)))
+			sealed, err := EncodeChecksummed(json.RawMessage(append([]byte("{"), data...)))
 			if err != nil {
 				return
 			}

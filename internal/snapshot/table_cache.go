@@ -17,16 +17,16 @@ import (
 // LargeTables is the size in bytes from which the tables of a version are worth sharing, in the store and in memory.
 const LargeTables = 4 << 20
 
-// Cache lets the roles of a process share the large tables of the versions in one store. A layer stays in the cache for as long as any
-// version in memory uses it. The zero value is ready for use, and safe for concurrent use. A nil Cache shares nothing.
-type Cache struct {
+// TableCache lets the roles of a process share the large tables of the versions in one store. A layer stays in the cache for as long as any
+// version in memory uses it. The zero value is ready for use, and safe for concurrent use. A nil TableCache shares nothing.
+type TableCache struct {
 	mu      sync.Mutex
 	tables  map[string]weak.Pointer[sparse.Table]
 	loading map[string]chan struct{} // loads in progress, by key; each channel is closed when its load ends
 }
 
 // find returns the cached table with the given key, or nil.
-func (c *Cache) find(key string) *sparse.Table {
+func (c *TableCache) find(key string) *sparse.Table {
 	if c == nil {
 		return nil
 	}
@@ -35,7 +35,7 @@ func (c *Cache) find(key string) *sparse.Table {
 	return c.tables[key].Value()
 }
 
-func (c *Cache) put(key string, t *sparse.Table) {
+func (c *TableCache) put(key string, t *sparse.Table) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.tables == nil {
@@ -53,7 +53,7 @@ func (c *Cache) put(key string, t *sparse.Table) {
 
 // load returns the table with the given key. If it is not cached, load calls read; only one caller at a time does so
 // for a key.
-func (c *Cache) load(ctx context.Context, key string, read func() (*sparse.Table, error)) (*sparse.Table, error) {
+func (c *TableCache) load(ctx context.Context, key string, read func() (*sparse.Table, error)) (*sparse.Table, error) {
 	if c == nil {
 		return read()
 	}
@@ -93,17 +93,17 @@ func (c *Cache) load(ctx context.Context, key string, read func() (*sparse.Table
 
 // Read loads and verifies a version like ReadVersion. Large tables are returned as stacks of layers in VersionTable.Stack,
 // and layers that are already in memory are shared instead of being read again.
-func (c *Cache) Read(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionFiles, error) {
+func (c *TableCache) Read(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionFiles, error) {
 	m, err := ReadVersionManifest(ctx, b, model, version)
 	if err != nil {
 		return nil, err
 	}
-	return c.ReadFiles(ctx, b, m, nil)
+	return c.ReadFromManifest(ctx, b, m, nil)
 }
 
-// ReadFiles loads the version that manifest m describes, sharing cached layers as Read does. The function pause, if
+// ReadFromManifest loads the version that manifest m describes, sharing cached layers as Read does. The function pause, if
 // set, is called regularly during the load; see Beside.Pause.
-func (c *Cache) ReadFiles(ctx context.Context, b *blob.Bucket, m *VersionManifest, pause func()) (*VersionFiles, error) {
+func (c *TableCache) ReadFromManifest(ctx context.Context, b *blob.Bucket, m *VersionManifest, pause func()) (*VersionFiles, error) {
 	if m.Format != ThinFormat && (c == nil || m.TableBytes() < LargeTables) {
 		return ReadVersionInBackground(ctx, b, m, nil)
 	}
@@ -111,18 +111,18 @@ func (c *Cache) ReadFiles(ctx context.Context, b *blob.Bucket, m *VersionManifes
 	rest.Blobs = slices.DeleteFunc(slices.Clone(m.Blobs), func(info Blob) bool { return info.Kind == KindTable })
 	v, err := readVersion(ctx, b, &rest, &BackgroundLoad{Pause: pause})
 	if err == nil && m.Format == ThinFormat {
-		err = c.readThin(ctx, b, m, v, pause)
+		err = c.readThinTables(ctx, b, m, v, pause)
 	} else if err == nil {
-		err = c.readWhole(ctx, b, m, v, pause)
+		err = c.readFullTables(ctx, b, m, v, pause)
 	}
 	if err != nil {
-		return nil, retiredOr(ctx, b, m, err)
+		return nil, explainIfRetired(ctx, b, m, err)
 	}
 	return v, nil
 }
 
-// readThin loads into v the tables of a thin version, which stores them as layers that versions share.
-func (c *Cache) readThin(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) error {
+// readThinTables loads into v the tables of a thin version, which stores them as layers that versions share.
+func (c *TableCache) readThinTables(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) error {
 	v.Thin, v.stored = true, map[*sparse.Table]Layer{}
 	for _, l := range m.Layers {
 		t := &v.Tables[v.tableIndex(l.Table)]
@@ -141,14 +141,14 @@ func (c *Cache) readThin(ctx context.Context, b *blob.Bucket, m *VersionManifest
 	return nil
 }
 
-// tableFiles returns a Layer with the blobs that hold rows of the named table.
-func tableFiles(blobs []Blob, table string) *Layer {
+// layerForTable returns a Layer with the blobs that hold rows of the named table.
+func layerForTable(blobs []Blob, table string) *Layer {
 	return &Layer{Table: table, Blobs: slices.DeleteFunc(slices.Clone(blobs), func(b Blob) bool { return b.Kind != KindTable || b.Table != table })}
 }
 
-// readWhole loads into v the tables of a version that stores them in full. If the version also has a delta from an
+// readFullTables loads into v the tables of a version that stores them in full. If the version also has a delta from an
 // earlier version that is in memory, it decodes only the delta.
-func (c *Cache) readWhole(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) (err error) {
+func (c *TableCache) readFullTables(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) (err error) {
 	var base *VersionManifest
 	if m.Delta != nil {
 		base, _ = ReadVersionManifest(ctx, b, m.Version.Model, m.Delta.Base) // if the base cannot be read, the tables are read in full
@@ -160,12 +160,12 @@ func (c *Cache) readWhole(ctx context.Context, b *blob.Bucket, m *VersionManifes
 	}
 	for i := range v.Tables {
 		t := &v.Tables[i]
-		whole := tableFiles(m.Blobs, t.Name)
+		whole := layerForTable(m.Blobs, t.Name)
 		if len(whole.Blobs) == 0 {
 			continue
 		}
 		t.Stack, err = c.load(ctx, whole.key(), func() (*sparse.Table, error) {
-			if top := c.readOver(ctx, b, t.TableSpec, m, base, pause); top != nil {
+			if top := c.buildTableFromDelta(ctx, b, t.TableSpec, m, base, pause); top != nil {
 				// Other processes may read the full table files, so verify those too.
 				return top, CheckBlobs(ctx, b, whole.Blobs)
 			}
@@ -178,13 +178,13 @@ func (c *Cache) readWhole(ctx context.Context, b *blob.Bucket, m *VersionManifes
 	return nil
 }
 
-// readOver builds a table of version m by applying its delta to the cached table of version base. It returns nil if the
+// buildTableFromDelta builds a table of version m by applying its delta to the cached table of version base. It returns nil if the
 // base table is not in memory or an error occurs.
-func (c *Cache) readOver(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, m, base *VersionManifest, pause func()) *sparse.Table {
+func (c *TableCache) buildTableFromDelta(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, m, base *VersionManifest, pause func()) *sparse.Table {
 	if base == nil || base.Version.Lineage != m.Version.Lineage || base.Version.SpecHash != m.Version.SpecHash {
 		return nil
 	}
-	old, changed := tableFiles(base.Blobs, spec.Name), tableFiles(m.Delta.Blobs, spec.Name)
+	old, changed := layerForTable(base.Blobs, spec.Name), layerForTable(m.Delta.Blobs, spec.Name)
 	if len(old.Blobs) == 0 {
 		return nil
 	}
@@ -205,7 +205,7 @@ func (c *Cache) readOver(ctx context.Context, b *blob.Bucket, spec tidemill.Tabl
 // Write stores a version like WriteVersion. If its tables are stored as layers, Write also verifies the new layers in
 // the store and caches them. It does so before the version exists, so that no reader loads them a second time. A layer
 // that fails verification is not cached, so readers detect the damage.
-func (c *Cache) Write(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
+func (c *TableCache) Write(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
 	return writeVersion(ctx, b, v, func(l *Layer, top *sparse.Table) {
 		if c != nil && l.Version == v.Version.Number && CheckBlobs(ctx, b, l.Blobs) == nil {
 			c.put(l.key(), top)
@@ -214,7 +214,7 @@ func (c *Cache) Write(ctx context.Context, b *blob.Bucket, v *VersionFiles) erro
 }
 
 // UncachedBytes returns the size in bytes of a version's weights, less that of its layers that are already in the cache.
-func (c *Cache) UncachedBytes(m *VersionManifest) int64 {
+func (c *TableCache) UncachedBytes(m *VersionManifest) int64 {
 	n := m.Weights()
 	for _, l := range m.Layers {
 		if c.find(l.key()) != nil {
@@ -226,9 +226,9 @@ func (c *Cache) UncachedBytes(m *VersionManifest) int64 {
 	return n
 }
 
-// retiredOr returns the error of CheckNotRetired if err reports corruption and the version is retired, which explains
+// explainIfRetired returns the error of CheckNotRetired if err reports corruption and the version is retired, which explains
 // its missing files. Otherwise it returns err.
-func retiredOr(ctx context.Context, b *blob.Bucket, m *VersionManifest, err error) error {
+func explainIfRetired(ctx context.Context, b *blob.Bucket, m *VersionManifest, err error) error {
 	if errors.Is(err, tidemill.ErrCorrupt) {
 		if rerr := CheckNotRetired(ctx, b, m.Version.Model, m.Version.Number); rerr != nil {
 			return rerr

@@ -17,11 +17,11 @@ import (
 // job has one file per table.
 const groupBytes = 16 << 20
 
-// batchRows returns the number of rows of width floats in one record batch: 65536, or fewer if they would exceed 4 MiB.
-func batchRows(width int) int { return max(1, min(1<<16, (4<<20)/(4*width))) }
+// rowsPerRecordBatch returns the number of rows of width floats in one record batch: 65536, or fewer if they would exceed 4 MiB.
+func rowsPerRecordBatch(width int) int { return max(1, min(1<<16, (4<<20)/(4*width))) }
 
-// tablePlan describes how one table of a part is written.
-type tablePlan struct {
+// tableWritePlan describes how one table of a part is written.
+type tableWritePlan struct {
 	kept   []Blob         // blobs of older snapshots that are still needed
 	pieces []*plannedBlob // new blobs to write
 	sums   []Digest       // digest of each shard's rows, indexed by the shard's position in the part
@@ -31,10 +31,10 @@ type tablePlan struct {
 type plannedBlob struct {
 	table  int
 	blob   Blob
-	shards []pieceShard
+	shards []plannedBlobShard
 }
 
-type pieceShard struct {
+type plannedBlobShard struct {
 	at      int // position of the shard in the part
 	image   ShardImage
 	whole   bool
@@ -42,7 +42,7 @@ type pieceShard struct {
 }
 
 // blobs returns the blobs that a restore of the table needs, sorted by name.
-func (p *tablePlan) blobs() []Blob {
+func (p *tableWritePlan) blobs() []Blob {
 	out := p.kept
 	for _, q := range p.pieces {
 		if q.blob.Rows > 0 {
@@ -53,9 +53,9 @@ func (p *tablePlan) blobs() []Blob {
 	return out
 }
 
-// planTable decides which rows of a table are written, and into which blobs. rewrite is the result of mergeLayers.
-func planTable(t TableLayout, table int, prefix string, shards []ShardImage, rewrite map[int][]uint64) tablePlan {
-	p := tablePlan{sums: make([]Digest, len(shards))}
+// planTableWrite decides which rows of a table are written, and into which blobs. rewrite is the result of planLayerMerge.
+func planTableWrite(t TableLayout, table int, prefix string, shards []ShardImage, rewrite map[int][]uint64) tableWritePlan {
+	p := tableWritePlan{sums: make([]Digest, len(shards))}
 	var in []CompactionStats
 	var at []int
 	for i, s := range shards {
@@ -78,19 +78,19 @@ func planTable(t TableLayout, table int, prefix string, shards []ShardImage, rew
 		if whole[k] {
 			rows = c.Rows
 		} else {
-			p.kept = KeepBlobs(p.kept, c.Base, s.Shard)
+			p.kept = AppendReusedBlobs(p.kept, c.Base, s.Shard)
 			if len(s.Tables[table].Removed) > 0 {
 				if removed == nil {
-					removed = &plannedBlob{table: table, blob: Blob{Name: prefix + removedBlob(table, t.Name), Kind: KindRemoved, Table: t.Name}}
+					removed = &plannedBlob{table: table, blob: Blob{Name: prefix + deletedRowsBlobSuffix(table, t.Name), Kind: KindRemoved, Table: t.Name}}
 				}
-				removed.shards = append(removed.shards, pieceShard{at: at[k], image: s})
+				removed.shards = append(removed.shards, plannedBlobShard{at: at[k], image: s})
 			}
 		}
 		if open == nil {
-			open = &plannedBlob{table: table, blob: Blob{Name: prefix + tableBlob(table, t.Name, s.Shard), Kind: KindTable, Table: t.Name}}
+			open = &plannedBlob{table: table, blob: Blob{Name: prefix + tableBlobSuffix(table, t.Name, s.Shard), Kind: KindTable, Table: t.Name}}
 			p.pieces = append(p.pieces, open)
 		}
-		open.shards = append(open.shards, pieceShard{at[k], s, whole[k], rewrite[s.Shard]})
+		open.shards = append(open.shards, plannedBlobShard{at[k], s, whole[k], rewrite[s.Shard]})
 		if size += rows * row; size >= groupBytes {
 			open, size = nil, 0
 		}
@@ -101,9 +101,9 @@ func planTable(t TableLayout, table int, prefix string, shards []ShardImage, rew
 	return p
 }
 
-// KeepBlobs adds the blobs of a shard's base to kept, listing the shard in each of them, and returns the extended
+// AppendReusedBlobs adds the blobs of a shard's base to kept, listing the shard in each of them, and returns the extended
 // slice.
-func KeepBlobs(kept, base []Blob, shard int) []Blob {
+func AppendReusedBlobs(kept, base []Blob, shard int) []Blob {
 	for _, b := range base {
 		i := slices.IndexFunc(kept, func(k Blob) bool { return k.Name == b.Name })
 		if i < 0 {
@@ -131,7 +131,7 @@ func (b *Blob) shardRowCount(shard int) (int64, bool) {
 // write writes one new blob of a table, and stores the digest of each of its shards in sums.
 func (p *plannedBlob) write(ctx context.Context, to writeTarget, t TableLayout, sums []Digest, memory rowWriters) error {
 	if p.blob.Kind == KindRemoved {
-		out := newArrowBlob(ctx, to, removedSchema(t.Name), &p.blob)
+		out := newArrowBlob(ctx, to, deletedRowsSchema(t.Name), &p.blob)
 		return out.close(p.writeDeletedIDs(out))
 	}
 	out := newArrowBlob(ctx, to, tableSchema(t), &p.blob)
@@ -194,17 +194,17 @@ type rowWriter struct {
 
 func (w *rowWriter) begin(out *arrowBlob, t TableLayout) {
 	w.out, w.t, w.hash, w.cols.t = out, t, tidemill.Hash(t.Name), t
-	w.buf = slices.Grow(w.buf[:0], rowDigestBytes(t.Width()))
+	w.buf = slices.Grow(w.buf[:0], rowDigestBufferSize(t.Width()))
 }
 
-// CopyRows returns the number of rows of width floats to copy from an image at a time: at most 4,096, and few enough to
+// RowsPerCopy returns the number of rows of width floats to copy from an image at a time: at most 4,096, and few enough to
 // fit in the CPU cache. Each copy takes the lock that training takes for each batch. With smaller copies, the writers
 // and training would contend for the lock, and every handoff would wait for a goroutine to wake up.
-func CopyRows(width int) int { return max(64, min(4096, (512<<10)/(4*width))) }
+func RowsPerCopy(width int) int { return max(64, min(4096, (512<<10)/(4*width))) }
 
 // writeShard writes either all rows of one shard or only the changed ones, sorted by id. It returns the digest of all the
 // shard's rows.
-func (w *rowWriter) writeShard(s pieceShard, table int) (sum Digest, err error) {
+func (w *rowWriter) writeShard(s plannedBlobShard, table int) (sum Digest, err error) {
 	img := s.image.Tables[table]
 	if img.Rows == nil {
 		return img.Clean, nil
@@ -230,7 +230,7 @@ func (w *rowWriter) writeShard(s pieceShard, table int) (sum Digest, err error) 
 	if w.order, w.spare, err = sortRows(w.order, w.spare, w.t.Name); err != nil {
 		return Digest{}, fmt.Errorf("shard %d: %w", s.image.Shard, err)
 	}
-	width, limit, copied := w.t.Width(), batchRows(w.t.Width()), CopyRows(w.t.Width())
+	width, limit, copied := w.t.Width(), rowsPerRecordBatch(w.t.Width()), RowsPerCopy(w.t.Width())
 	for batch := range slices.Chunk(w.order, limit) {
 		w.cols.reset(len(batch))
 		for part := range slices.Chunk(batch, copied) {
@@ -243,7 +243,7 @@ func (w *rowWriter) writeShard(s pieceShard, table int) (sum Digest, err error) 
 			for i, o := range part {
 				row := w.rows[i*width : (i+1)*width]
 				if !known || !s.whole && !merges || img.Rows.Changed(o.Row) {
-					sum.Add(rowDigest(w.buf[:rowDigestBytes(width)], w.hash, o.ID, row))
+					sum.Add(rowDigest(w.buf[:rowDigestBufferSize(width)], w.hash, o.ID, row))
 				}
 				w.cols.add(s.image.Shard, o.ID, row)
 			}

@@ -69,7 +69,7 @@ func (v *VersionManifest) checkLayers() error {
 func (v *VersionFiles) writeLayers(ctx context.Context, b *blob.Bucket) (layers []Layer, tops []*sparse.Table, err error) {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(openFiles)
-	to := newTarget(b)
+	to := newWriteTarget(b)
 	for i, t := range v.Tables {
 		for _, top := range t.Stack.Layers() {
 			l, stored := v.stored[top]
@@ -92,7 +92,7 @@ func (v *VersionFiles) startLayer(ctx context.Context, g *errgroup.Group, to wri
 	spec := v.Tables[table].TableSpec
 	l := Layer{Table: spec.Name, Version: v.Version.Number}
 	if r.Format != quant.Float32 {
-		l.Values = quant.Names()[r.Format]
+		l.Values = quant.FormatNames()[r.Format]
 	}
 	h := xxh3.New()
 	h.Write(arrow.Uint64Traits.CastToBytes(r.IDs))
@@ -108,7 +108,7 @@ func (v *VersionFiles) startLayer(ctx context.Context, g *errgroup.Group, to wri
 		*info = Blob{Name: fmt.Sprintf("%s-%d.arrow", prefix, k), Kind: KindTable, Table: spec.Name}
 		part := sparse.Rows{Dim: r.Dim, Format: r.Format, IDs: ids, Values: r.Values[k*rowsPerFile*words:][:len(ids)*words]}
 		g.Go(func() error {
-			out := newArrowBlob(ctx, to, frozenTableSchema(spec, r.Format), info)
+			out := newArrowBlob(ctx, to, versionTableSchema(spec, r.Format), info)
 			return out.close(writeRows(out, part))
 		})
 	}
@@ -116,7 +116,7 @@ func (v *VersionFiles) startLayer(ctx context.Context, g *errgroup.Group, to wri
 		info := &l.Blobs[len(rows)+k]
 		*info = Blob{Name: fmt.Sprintf("%s-removed-%d.arrow", prefix, k), Kind: KindRemoved, Table: spec.Name}
 		g.Go(func() error {
-			out := newArrowBlob(ctx, to, goneSchema(spec.Name), info)
+			out := newArrowBlob(ctx, to, layerDeletedIDsSchema(spec.Name), info)
 			return out.close(out.writeBatch(-1, uint64Array(ids)))
 		})
 	}
@@ -141,7 +141,7 @@ func readLayer(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, l *
 	r.Gone = make([]uint64, gone)
 	err := eachBlob(ctx, b, l.Blobs, &BackgroundLoad{Memory: new(MemoryPool), Pause: pause}, func(i int, data []byte) error {
 		if l.Blobs[i].Kind == KindRemoved {
-			return decodeGone(r.Gone[begin[i]:][:l.Blobs[i].Rows], spec.Name, data)
+			return decodeLayerDeletedIDs(r.Gone[begin[i]:][:l.Blobs[i].Rows], spec.Name, data)
 		}
 		return decodeRows(r, spec, l.Blobs[i], data, begin[i], mem)
 	})
@@ -155,9 +155,9 @@ func readLayer(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, l *
 	return top, nil
 }
 
-// decodeGone fills dst with the ids of a file of KindRemoved.
-func decodeGone(dst []uint64, table string, data []byte) error {
-	f, err := openArrow(data, goneSchema(table))
+// decodeLayerDeletedIDs fills dst with the ids of a file of KindRemoved.
+func decodeLayerDeletedIDs(dst []uint64, table string, data []byte) error {
+	f, err := openArrow(data, layerDeletedIDsSchema(table))
 	if err != nil {
 		return err
 	}

@@ -124,7 +124,7 @@ func sameRows(a, b *VersionTable) bool {
 // any changes, after merges of snapshot layers and version layers, and after trainer restarts, even if they leave files
 // of an unfinished version behind. Applying ChangesSince to the previous version gives the same bits too.
 func TestThinVersionsEqualWholeOnes(t *testing.T) {
-	testrun.FewChecks(t, testrun.SlowSize(t, 8, 40))
+	testrun.LimitPropertyChecks(t, testrun.SlowSize(t, 8, 40))
 	withLimits(t, CompactionLimits{Layers: 6, Spread: 2, Slack: 1 << 20, Merged: 1})
 	shared, packed := 0, 0
 	rapid.Check(t, func(r *rapid.T) {
@@ -136,17 +136,17 @@ func TestThinVersionsEqualWholeOnes(t *testing.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(r, "seed"), 3))
 		b := memblob.OpenBucket(nil)
 		defer b.Close()
-		j := newChangingJob(b, rng, quant.Names()[rng.IntN(4)], rng.IntN(8) == 0, 2000)
+		j := newChangingJob(b, rng, quant.FormatNames()[rng.IntN(4)], rng.IntN(8) == 0, 2000)
 		j.train(3000)
 		var prev *VersionFiles
-		cache := new(Cache)
+		cache := new(TableCache)
 		for number := int64(1); number <= 14; number++ {
 			m := j.commit(r, 12)
 			for range rng.IntN(3) {
 				j.train(rng.IntN(20))
 				m = j.commit(r, 12)
 			}
-			want, err := Export(ctx, b, m)
+			want, err := ExportVersion(ctx, b, m)
 			check(err)
 			if prev != nil {
 				changes, err := ChangesSince(ctx, b, m, prev.Version.Snapshot, []*sparse.Table{prev.Tables[0].Stack})
@@ -167,7 +167,7 @@ func TestThinVersionsEqualWholeOnes(t *testing.T) {
 			v := write()
 			if rng.IntN(4) == 0 { // the trainer died before the manifest was written, and another one starts from the store
 				check(b.Delete(ctx, "models/model/version/"+Number(number)+"/manifest.json"))
-				cache = new(Cache)
+				cache = new(TableCache)
 				if prev != nil {
 					prev, err = cache.Read(ctx, b, "model", number-1)
 					check(err)
@@ -214,7 +214,7 @@ func TestSlowChangesAreMerged(t *testing.T) {
 			t.Fatalf("snapshot %d has %d layers", m.Number, n)
 		}
 	}
-	must(t, Verify(ctx, b, j.last))
+	must(t, VerifyDigest(ctx, b, j.last))
 	if written > whole/4 {
 		t.Errorf("180 changes wrote %d bytes; the table has %d", written, whole)
 	}
@@ -261,7 +261,7 @@ func TestDamagedLayerIsNamed(t *testing.T) {
 // The cache reads only the layers that it lacks, and does not keep unused layers in memory.
 func TestCacheSharesLayers(t *testing.T) {
 	b, m := thinVersions(t)
-	var c Cache
+	var c TableCache
 	first, err := c.Read(ctx, b, "model", 1)
 	must(t, err)
 	must(t, b.Delete(ctx, m.Layers[0].Blobs[0].Name))
@@ -287,7 +287,7 @@ func TestCacheUsesDeltas(t *testing.T) {
 	must(t, WriteVersion(ctx, b, v))
 	v.Version.Number, v.Over, v.Tables[2].Weights[5] = 2, 1, 0.25
 	must(t, WriteVersion(ctx, b, v))
-	var c Cache
+	var c TableCache
 	first, err := c.Read(ctx, b, "model", 1)
 	must(t, err)
 	second, err := c.Read(ctx, b, "model", 2)
@@ -316,7 +316,7 @@ func FuzzThinVersion(f *testing.F) {
 				*info, _ = createBlob(ctx, b, Blob{Name: fmt.Sprint("fuzz", k), Kind: info.Kind, Table: info.Table, Rows: info.Rows}, data)
 			}
 		}
-		if record, err := Seal(&m); err == nil {
+		if record, err := EncodeChecksummed(&m); err == nil {
 			must(t, b.WriteAll(ctx, name, record, nil))
 			_, _ = ReadVersion(ctx, b, "model", 2)
 		}

@@ -27,10 +27,10 @@ func CheckBlob(ctx context.Context, b *blob.Bucket, info Blob) error {
 	return checkSHA(info, data)
 }
 
-// CheckFile verifies a file that carries its own checksum: a record, which contains it, or a graph file, which has it
+// VerifySelfChecksummedFile verifies a file that carries its own checksum: a record, which contains it, or a graph file, which has it
 // in its name. A mismatch causes an error that names the file and wraps tidemill.ErrCorrupt. Other files can be
-// verified only against a manifest; for them CheckFile reads nothing and known is false.
-func CheckFile(ctx context.Context, b *blob.Bucket, name string) (known bool, err error) {
+// verified only against a manifest; for them VerifySelfChecksummedFile reads nothing and known is false.
+func VerifySelfChecksummedFile(ctx context.Context, b *blob.Bucket, name string) (known bool, err error) {
 	if graph, ok := strings.CutSuffix(name, graphSuffix); ok && strings.HasPrefix(name, graphPrefix) {
 		_, err := readGraphFile(ctx, b, graph)
 		return true, err
@@ -42,7 +42,7 @@ func CheckFile(ctx context.Context, b *blob.Bucket, name string) (known bool, er
 	if err != nil {
 		return true, err
 	}
-	if err := Unseal(data, &struct{}{}); err != nil {
+	if err := DecodeChecksummed(data, &struct{}{}); err != nil {
 		return true, CorruptError(name, "%v", err)
 	}
 	return true, nil
@@ -52,9 +52,9 @@ func CheckFile(ctx context.Context, b *blob.Bucket, name string) (known bool, er
 // CheckBlob.
 func CheckBlobs(ctx context.Context, b *blob.Bucket, blobs []Blob) error {
 	for _, info := range blobs {
-		h, want := quickHash(info)
+		h, want := fastestChecksum(info)
 		r, err := b.NewReader(ctx, info.Name, nil)
-		if err = StoreError("read", info.Name, err); errors.Is(err, tidemill.ErrNotFound) {
+		if err = WrapStoreError("read", info.Name, err); errors.Is(err, tidemill.ErrNotFound) {
 			return fmt.Errorf("%w: %w: blob %s is missing", err, tidemill.ErrCorrupt, info.Name)
 		} else if err != nil {
 			return err
@@ -62,7 +62,7 @@ func CheckBlobs(ctx context.Context, b *blob.Bucket, blobs []Blob) error {
 		n, err := io.CopyBuffer(h, io.LimitReader(r, info.Bytes+1), make([]byte, min(info.Bytes+1, pieceBytes)))
 		_ = r.Close() // closing a reader cannot lose data
 		if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
-			return StoreError("read", info.Name, err)
+			return WrapStoreError("read", info.Name, err)
 		}
 		if n != info.Bytes || hex.EncodeToString(h.Sum(nil)) != want {
 			return CorruptError(info.Name, "its size or its checksum differs from the manifest")
@@ -71,8 +71,8 @@ func CheckBlobs(ctx context.Context, b *blob.Bucket, blobs []Blob) error {
 	return nil
 }
 
-// quickHash returns the fastest hash for which the blob has a checksum, and that checksum.
-func quickHash(info Blob) (h hash.Hash, want string) {
+// fastestChecksum returns the fastest hash for which the blob has a checksum, and that checksum.
+func fastestChecksum(info Blob) (h hash.Hash, want string) {
 	if info.XXH3 == "" {
 		return sha256.New(), info.SHA256
 	}
@@ -92,5 +92,5 @@ func CheckVersion(ctx context.Context, b *blob.Bucket, model string, version int
 	if err = CheckBlobs(ctx, b, m.Files()); err == nil {
 		err = (&VersionFiles{Spec: m.Spec}).readGraph(ctx, b)
 	}
-	return retiredOr(ctx, b, m, err)
+	return explainIfRetired(ctx, b, m, err)
 }

@@ -27,9 +27,9 @@ type VersionFiles struct {
 	Spec    tidemill.Spec
 	// SchemaIPC is the topic's Arrow schema, an IPC stream without batches.
 	SchemaIPC  []byte
-	Tables     []VersionTable // sparse tables, in layout order
-	Tensors    []FrozenTensor // dense tensors, in layout order
-	Transforms []byte         // state of the feature transforms; empty if they have no learned state
+	Tables     []VersionTable  // sparse tables, in layout order
+	Tensors    []VersionTensor // dense tensors, in layout order
+	Transforms []byte          // state of the feature transforms; empty if they have no learned state
 	Probes     Probes
 	// Graph holds the graph file that Spec refers to, if any. That file is stored separately, so WriteVersion does not
 	// write it.
@@ -80,8 +80,8 @@ func (v *VersionFiles) WithMergedLayers() *VersionFiles {
 	return &flat
 }
 
-// FrozenTensor is a dense tensor of a version.
-type FrozenTensor struct {
+// VersionTensor is a dense tensor of a version.
+type VersionTensor struct {
 	tidemill.TensorSpec
 	Values []float32 // all Len() values of the tensor
 }

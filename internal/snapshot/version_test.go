@@ -32,14 +32,14 @@ func testVersion(number int64) *VersionFiles {
 			{TableSpec: tidemill.TableSpec{Name: "wide", Dim: 2}, IDs: []uint64{3, 1, math.MaxUint64}, Weights: []float32{5, 6, 1, 2, 7, 8}},
 			{TableSpec: tidemill.TableSpec{Name: "empty", Dim: 3}},
 		},
-		Tensors:    []FrozenTensor{{TensorSpec: tidemill.TensorSpec{Name: "w", Shape: []int{2, 2}}, Values: []float32{1, 2, 3, float32(math.Inf(1))}}},
+		Tensors:    []VersionTensor{{TensorSpec: tidemill.TensorSpec{Name: "w", Shape: []int{2, 2}}, Values: []float32{1, 2, 3, float32(math.Inf(1))}}},
 		Transforms: []byte("learned"),
 		Probes:     Probes{Rows: []byte("rows"), Expected: []float32{0.5, 0.25}},
 	}
 }
 
 func TestVersionRoundTrip(t *testing.T) {
-	testrun.FewChecks(t, 25)
+	testrun.LimitPropertyChecks(t, 25)
 	rapid.Check(t, func(r *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(r, "seed"), 4))
 		v := &VersionFiles{Version: tidemill.Version{Model: "m.1", Number: 1 + rng.Int64N(1e9-2), Cut: tidemill.Cut{rng.Int64()}}, Spec: tidemill.Spec{Model: "m.1", Seed: rng.Uint64()}}
@@ -52,7 +52,7 @@ func TestVersionRoundTrip(t *testing.T) {
 			v.Tables = append(v.Tables, f)
 		}
 		for i := range rng.IntN(3) {
-			f := FrozenTensor{TensorSpec: tidemill.TensorSpec{Name: fmt.Sprintf("w%d", i), Shape: []int{1 + rng.IntN(3), 1 + rng.IntN(tidemill.BlockSize)}}}
+			f := VersionTensor{TensorSpec: tidemill.TensorSpec{Name: fmt.Sprintf("w%d", i), Shape: []int{1 + rng.IntN(3), 1 + rng.IntN(tidemill.BlockSize)}}}
 			f.Values = values(rng, f.Len())
 			v.Tensors = append(v.Tensors, f)
 		}
@@ -183,7 +183,7 @@ func TestVersionRefuses(t *testing.T) {
 
 // TestExport compares an export with the definition, value by value.
 func TestExport(t *testing.T) {
-	testrun.FewChecks(t, 25)
+	testrun.LimitPropertyChecks(t, 25)
 	rapid.Check(t, func(r *rapid.T) {
 		s := randomState(rapid.Uint64().Draw(r, "seed"), 40)
 		examples := rapid.Int64Range(1000, 1e9).Draw(r, "examples")
@@ -209,8 +209,8 @@ func TestExport(t *testing.T) {
 		defer b.Close()
 		m := s.manifest(3, s.write(t, b, 3, 2, rng))
 		m.Examples = examples
-		must(t, Verify(ctx, b, m))
-		v, err := Export(ctx, b, m)
+		must(t, VerifyDigest(ctx, b, m))
+		v, err := ExportVersion(ctx, b, m)
 		must(t, err)
 		want := func(w, avg float32, at uint64) uint32 {
 			a := float64(avg)
@@ -275,18 +275,18 @@ func TestExportRefuses(t *testing.T) {
 	}
 	m := s.manifest(1, s.write(t, b, 1, 1, nil))
 	m.Examples = 99
-	if _, err := Export(ctx, b, m); !errors.Is(err, tidemill.ErrCorrupt) || !strings.Contains(err.Error(), "example 100") {
+	if _, err := ExportVersion(ctx, b, m); !errors.Is(err, tidemill.ErrCorrupt) || !strings.Contains(err.Error(), "example 100") {
 		t.Errorf("an average of the future: %v", err)
 	}
 	m.Examples = 100
-	if _, err := Export(ctx, b, m); err != nil {
+	if _, err := ExportVersion(ctx, b, m); err != nil {
 		t.Errorf("an average of now: %v", err)
 	}
 	m.Spec.Optimizer.Average = nil
-	if _, err := Export(ctx, b, m); !errors.Is(err, tidemill.ErrInvalid) {
+	if _, err := ExportVersion(ctx, b, m); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("averages without a decay: %v", err)
 	}
-	if _, err := Export(ctx, b, &Manifest{Format: Format, Job: "job", Number: 1, Fence: &Fence{}}); !errors.Is(err, tidemill.ErrInvalid) {
+	if _, err := ExportVersion(ctx, b, &Manifest{Format: Format, Job: "job", Number: 1, Fence: &Fence{}}); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("a fence: %v", err)
 	}
 }
@@ -302,13 +302,13 @@ func TestCatchUp(t *testing.T) {
 		}
 	}
 	got := make([]float32, 3)
-	CatchUp(got, w, avg, decay, age)
+	AdvanceMovingAverage(got, w, avg, decay, age)
 	for i := range got {
 		if math.Abs(float64(got[i])-want[i]) > 1e-6 {
 			t.Errorf("value %d is %v, want %v", i, got[i], want[i])
 		}
 	}
-	CatchUp(got, w, avg, decay, 0)
+	AdvanceMovingAverage(got, w, avg, decay, 0)
 	if !slices.Equal(got, avg) {
 		t.Errorf("caught up by nothing it is %v", got)
 	}
@@ -378,7 +378,7 @@ func BenchmarkVersion(b *testing.B) {
 		number++
 		debug.FreeOSMemory() // start without spare heap, like a trainer that rarely creates a version
 		began := time.Now()
-		v, err := Export(ctx, bucket, m)
+		v, err := ExportVersion(ctx, bucket, m)
 		must(b, err)
 		v.Version.Number = number
 		exported := time.Now()

@@ -41,14 +41,14 @@ func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int6
 // used after Beside.Free is called.
 func ReadVersionInBackground(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *BackgroundLoad) (*VersionFiles, error) {
 	if m.Format == ThinFormat {
-		v, err := (*Cache)(nil).ReadFiles(ctx, b, m, nil)
+		v, err := (*TableCache)(nil).ReadFromManifest(ctx, b, m, nil)
 		if err != nil {
 			return nil, err
 		}
 		return v.WithMergedLayers(), nil
 	}
 	v, err := readVersion(ctx, b, m, how)
-	return v, retiredOr(ctx, b, m, err)
+	return v, explainIfRetired(ctx, b, m, err)
 }
 
 // ReadVersionManifest returns a version's manifest, or tidemill.ErrNotFound if the version does not exist.
@@ -65,7 +65,7 @@ func ReadVersionManifest(ctx context.Context, b *blob.Bucket, model string, vers
 	if err != nil {
 		return nil, err
 	}
-	m, err := decodeVersion(record)
+	m, err := decodeVersionManifest(record)
 	if err != nil {
 		return nil, fmt.Errorf("blob %s: %w", name, err)
 	}
@@ -75,10 +75,10 @@ func ReadVersionManifest(ctx context.Context, b *blob.Bucket, model string, vers
 	return m, nil
 }
 
-// decodeVersion reads the manifest of a version.
-func decodeVersion(record []byte) (*VersionManifest, error) {
+// decodeVersionManifest reads the manifest of a version.
+func decodeVersionManifest(record []byte) (*VersionManifest, error) {
 	m := new(VersionManifest)
-	if err := Unseal(record, m); err != nil {
+	if err := DecodeChecksummed(record, m); err != nil {
 		return nil, err
 	}
 	if m.Format < versionFormat || m.Format > ThinFormat {
@@ -119,12 +119,12 @@ func CheckNotRetired(ctx context.Context, b *blob.Bucket, model string, n int64)
 	if err == nil && retired {
 		return fmt.Errorf("version %d of model %s is retired: its files were deleted, and only its record and decisions are kept: %w", n, model, tidemill.ErrNotFound)
 	}
-	return StoreError("look for", dir+RetiredName, err)
+	return WrapStoreError("look for", dir+RetiredName, err)
 }
 
 // readVersion fetches, verifies and decodes the blobs of a version.
 func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *BackgroundLoad) (*VersionFiles, error) {
-	v := &VersionFiles{Version: m.Version, Spec: m.Spec, Beside: how, Tables: make([]VersionTable, len(m.Tables)), Tensors: make([]FrozenTensor, len(m.Tensors))}
+	v := &VersionFiles{Version: m.Version, Spec: m.Spec, Beside: how, Tables: make([]VersionTable, len(m.Tables)), Tensors: make([]VersionTensor, len(m.Tensors))}
 	for i, t := range m.Tables {
 		v.Tables[i].TableSpec = t
 	}
@@ -165,7 +165,7 @@ func eachBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, how *Background
 	}
 	if how != nil && how.Pause != nil {
 		for i, info := range blobs {
-			if err := how.withBlob(ctx, b, info, func(data []byte) error { return use(i, data) }); err != nil {
+			if err := how.withVerifiedBlob(ctx, b, info, func(data []byte) error { return use(i, data) }); err != nil {
 				return err
 			}
 		}

@@ -126,7 +126,7 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 		}
 		for k := range n {
 			lo, hi := k*len(t.IDs)/n, (k+1)*len(t.IDs)/n
-			pieces = append(pieces, piece{VersionTable{TableSpec: t.TableSpec, IDs: t.IDs[lo:hi], Weights: t.Weights[lo*t.Dim : hi*t.Dim]}, prefix + versionBlob(i, k, t.Name)})
+			pieces = append(pieces, piece{VersionTable{TableSpec: t.TableSpec, IDs: t.IDs[lo:hi], Weights: t.Weights[lo*t.Dim : hi*t.Dim]}, prefix + versionBlobSuffix(i, k, t.Name)})
 		}
 	}
 	whole := len(pieces)
@@ -143,7 +143,7 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 		m.Delta = &Delta{Base: v.Over}
 		for i, t := range changed {
 			if len(t.IDs) > 0 {
-				pieces = append(pieces, piece{t, prefix + "from-" + Number(v.Over) + "-" + versionBlob(i, 0, t.Name)})
+				pieces = append(pieces, piece{t, prefix + "from-" + Number(v.Over) + "-" + versionBlobSuffix(i, 0, t.Name)})
 			}
 		}
 	}
@@ -151,23 +151,23 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 	blobs := make([]Blob, len(pieces)+5)
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(openFiles)
-	to := newTarget(b)
+	to := newWriteTarget(b)
 	for i, t := range pieces {
 		g.Go(func() error {
 			blobs[i] = Blob{Name: t.blob, Kind: KindTable, Table: t.Name}
-			out := newArrowBlob(gctx, to, frozenTableSchema(t.TableSpec, quant.Float32), &blobs[i])
+			out := newArrowBlob(gctx, to, versionTableSchema(t.TableSpec, quant.Float32), &blobs[i])
 			return out.close(writeRows(out, t.Rows()))
 		})
 	}
 	rest := blobs[len(pieces):]
 	g.Go(func() error {
 		rest[0] = Blob{Name: prefix + "tensors.arrow", Kind: KindDense}
-		out := newArrowBlob(gctx, to, frozenTensorSchema(), &rest[0])
-		return out.close(frozenTensors(out, v.Tensors))
+		out := newArrowBlob(gctx, to, versionTensorSchema(), &rest[0])
+		return out.close(writeVersionTensors(out, v.Tensors))
 	})
 	g.Go(func() (err error) {
 		rest[1] = Blob{Name: prefix + "expected.arrow", Kind: KindExpected}
-		out := newArrowBlob(gctx, to, expectedSchema(), &rest[1])
+		out := newArrowBlob(gctx, to, probePredictionsSchema(), &rest[1])
 		if len(v.Probes.Expected) > 0 {
 			err = out.writeBatch(-1, float32Array(v.Probes.Expected))
 		}
@@ -197,7 +197,7 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 			m.Blobs = append(m.Blobs, info)
 		}
 	}
-	record, err := Seal(&m)
+	record, err := EncodeChecksummed(&m)
 	if err != nil {
 		return err
 	}
@@ -244,9 +244,9 @@ func (t VersionTable) sorted() (VersionTable, error) {
 func writeRows(out *arrowBlob, r sparse.Rows) error {
 	words, column := r.Words(), vectorArray
 	if r.Format != quant.Float32 {
-		column = packedVectors
+		column = packedWeightsArray
 	}
-	for from, limit := 0, batchRows(words); from < len(r.IDs); from += limit {
+	for from, limit := 0, rowsPerRecordBatch(words); from < len(r.IDs); from += limit {
 		to := min(from+limit, len(r.IDs))
 		if err := out.writeBatch(-1, uint64Array(r.IDs[from:to]), column(words, r.Values[from*words:to*words])); err != nil {
 			return err
@@ -255,8 +255,8 @@ func writeRows(out *arrowBlob, r sparse.Rows) error {
 	return nil
 }
 
-// frozenTensors writes the values of all tensors, block by block as in a snapshot.
-func frozenTensors(out *arrowBlob, tensors []FrozenTensor) error {
+// writeVersionTensors writes the values of all tensors, block by block as in a snapshot.
+func writeVersionTensors(out *arrowBlob, tensors []VersionTensor) error {
 	for _, t := range tensors {
 		for from := 0; from < t.Blocks(); from += denseBatch {
 			n := min(denseBatch, t.Blocks()-from)

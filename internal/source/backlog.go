@@ -38,8 +38,8 @@ func TrainingBacklog(ctx context.Context, a *tidemill.Assignment, cut tidemill.C
 	return out
 }
 
-// InfoOf returns the Info of one of the topics that a job reads.
-func InfoOf(ctx context.Context, s Stream, a *tidemill.Assignment, name string) (Info, error) {
+// JobTopicInfo returns the Info of one of the topics that a job reads.
+func JobTopicInfo(ctx context.Context, s Stream, a *tidemill.Assignment, name string) (Info, error) {
 	var topic Topic
 	var err error
 	if name == a.Spec.Stream.Topic {

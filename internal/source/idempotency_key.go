@@ -16,9 +16,9 @@ const MaxKeyLength = 1024
 // prefix, and may refuse an earlier key.
 const RequestPrefix = "tidemill-request:"
 
-// ParseKey splits an append key at its last '/' into a prefix and a sequence number. The number must be decimal,
+// SplitAppendKey splits an append key at its last '/' into a prefix and a sequence number. The number must be decimal,
 // without sign or leading zeros.
-func ParseKey(key string) (prefix string, n int64, err error) {
+func SplitAppendKey(key string) (prefix string, n int64, err error) {
 	if err := checkKeyLength(key); err != nil {
 		return "", 0, err
 	}
@@ -32,8 +32,8 @@ func ParseKey(key string) (prefix string, n int64, err error) {
 	return key[:i], n, nil
 }
 
-// FormatKey returns the append key PREFIX/NUMBER. It is the inverse of ParseKey.
-func FormatKey(prefix string, n int64) string {
+// FormatAppendKey returns the append key PREFIX/NUMBER. It is the inverse of SplitAppendKey.
+func FormatAppendKey(prefix string, n int64) string {
 	return prefix + "/" + strconv.FormatInt(n, 10)
 }
 
@@ -46,8 +46,8 @@ type Key struct {
 	After int64
 }
 
-// AppendKey parses an append key. The empty string stands for no key.
-func AppendKey(key string) (Key, error) {
+// ParseAppendKey parses an append key. The empty string stands for no key.
+func ParseAppendKey(key string) (Key, error) {
 	if key == "" {
 		return Key{Number: -1, After: -1}, nil
 	}
@@ -66,25 +66,25 @@ func AppendKey(key string) (Key, error) {
 		}
 	}
 	var err error
-	k.Prefix, k.Number, err = ParseKey(stored)
+	k.Prefix, k.Number, err = SplitAppendKey(stored)
 	if err == nil && k.After >= k.Number {
 		err = tidemill.Invalid("append key %q: NUMBER must be greater than AFTER", keyRemedy, key)
 	}
 	return k, err
 }
 
-// Stored returns the form in which k is stored and compared: PREFIX/NUMBER, or "" if there is no key.
-func (k Key) Stored() string {
+// StoredForm returns the form in which k is stored and compared: PREFIX/NUMBER, or "" if there is no key.
+func (k Key) StoredForm() string {
 	if k.Number < 0 {
 		return ""
 	}
-	return FormatKey(k.Prefix, k.Number)
+	return FormatAppendKey(k.Prefix, k.Number)
 }
 
-// String formats k in the syntax that AppendKey parses.
+// String formats k in the syntax that ParseAppendKey parses.
 func (k Key) String() string {
 	if k.After < 0 {
-		return k.Stored()
+		return k.StoredForm()
 	}
 	return fmt.Sprintf("%s/%d..%d", k.Prefix, k.After, k.Number)
 }
@@ -97,16 +97,16 @@ func (k Key) CheckFollows(topic string, p int, last int64) error {
 		return nil
 	}
 	return fmt.Errorf("topic %q partition %d: key %q does not follow the last key, %q: another producer is appending the same input with different batch boundaries (read the last key again): %w",
-		topic, p, k, FormatKey(k.Prefix, max(0, last)), tidemill.ErrConflict)
+		topic, p, k, FormatAppendKey(k.Prefix, max(0, last)), tidemill.ErrConflict)
 }
 
-// OutOfOrder returns Append's error for a new key whose number is below that of the prefix's last key. The error is
+// OutOfOrderError returns Append's error for a new key whose number is below that of the prefix's last key. The error is
 // ErrConflict for a conditional key (AFTER..NUMBER), and ErrInvalid otherwise.
-func (k Key) OutOfOrder(topic string, p int, last int64) error {
+func (k Key) OutOfOrderError(topic string, p int, last int64) error {
 	if k.After >= 0 {
 		return k.CheckFollows(topic, p, last)
 	}
-	return tidemill.Invalid("topic %q partition %d: key %q comes after %q", "append the keys of one prefix in order", topic, p, k.Stored(), FormatKey(k.Prefix, last))
+	return tidemill.Invalid("topic %q partition %d: key %q comes after %q", "append the keys of one prefix in order", topic, p, k.StoredForm(), FormatAppendKey(k.Prefix, last))
 }
 
 const keyRemedy = "write it as PREFIX/NUMBER, or PREFIX/AFTER..NUMBER"

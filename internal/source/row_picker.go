@@ -17,10 +17,10 @@ type Picker struct {
 	batch  tidemill.Batch // batch that was read last; its Rows is nil if there is none
 }
 
-// OpenPicker returns a Picker for the topic and partition in o. It opens the topic with OpenLog. The caller closes the
+// OpenPicker returns a Picker for the topic and partition in o. It opens the topic with OpenJobTopic. The caller closes the
 // Picker.
 func OpenPicker(ctx context.Context, s Stream, spec *tidemill.StreamSpec, o tidemill.Origin) (*Picker, error) {
-	topic, err := OpenLog(ctx, s, spec, o.Topic)
+	topic, err := OpenJobTopic(ctx, s, spec, o.Topic)
 	if err != nil {
 		return nil, err
 	}

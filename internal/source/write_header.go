@@ -29,18 +29,18 @@ const (
 	maxWriteBytes = 60 << 10
 )
 
-// AppendWrite appends rows together with w, which records their positions in the producer's input. If w is zero, or t
-// is not a WriteAppender, it appends only the rows.
-func AppendWrite(ctx context.Context, t Topic, partition int, rows arrow.RecordBatch, key string, w Write) (tidemill.Range, error) {
-	if a, ok := t.(WriteAppender); ok && w.Of != 0 {
+// AppendWithWriteHeader appends rows together with w, which records their positions in the producer's input. If w is zero, or t
+// is not a WriteHeaderAppender, it appends only the rows.
+func AppendWithWriteHeader(ctx context.Context, t Topic, partition int, rows arrow.RecordBatch, key string, w Write) (tidemill.Range, error) {
+	if a, ok := t.(WriteHeaderAppender); ok && w.Of != 0 {
 		return a.AppendWrite(ctx, partition, rows, key, w)
 	}
 	return t.Append(ctx, partition, rows, key)
 }
 
-// EncodeWrite returns the header value for an append of n rows. It returns "" if there are no rows, or if the value would be
+// EncodeWriteHeader returns the header value for an append of n rows. It returns "" if there are no rows, or if the value would be
 // too large; the rows are then stored without a Write. A Write that does not describe n rows is tidemill.ErrInvalid.
-func EncodeWrite(w Write, n int64) (string, error) {
+func EncodeWriteHeader(w Write, n int64) (string, error) {
 	if int64(len(w.Index)) != n {
 		return "", fmt.Errorf("%w: the write has %d row numbers, but the append has %d rows", tidemill.ErrInvalid, len(w.Index), n)
 	}
@@ -74,9 +74,9 @@ func EncodeWrite(w Write, n int64) (string, error) {
 	return base64.RawStdEncoding.EncodeToString(b), nil
 }
 
-// DecodeWrite parses the header value of a message of n rows. Any number of '=' may follow the value.
+// DecodeWriteHeader parses the header value of a message of n rows. Any number of '=' may follow the value.
 // It returns the zero Write if the value is empty, damaged or of an unknown version.
-func DecodeWrite(value string, n int64) Write {
+func DecodeWriteHeader(value string, n int64) Write {
 	const fixed, checksum = 1 + 8, 4
 	b, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(value, "="))
 	end := len(b) - checksum

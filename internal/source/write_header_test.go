@@ -20,19 +20,19 @@ func TestWriteFormat(t *testing.T) {
 		"AQAAKjb+nJcXrAIEAAMBpwLZZzKO": {0, 3, 4, 299},
 	} {
 		w, n := Write{Time: 1_700_000_000_000_000_000, Of: 300, Index: index}, int64(len(index))
-		if got, err := EncodeWrite(w, n); got != want || err != nil {
+		if got, err := EncodeWriteHeader(w, n); got != want || err != nil {
 			t.Errorf("%v is encoded as %q (%v), want %q", index, got, err, want)
 		}
-		if got := DecodeWrite(want+"=====", n); !reflect.DeepEqual(got, w) {
+		if got := DecodeWriteHeader(want+"=====", n); !reflect.DeepEqual(got, w) {
 			t.Errorf("%q is decoded as %v, want %v", want, got, w)
 		}
-		if got := DecodeWrite(want, n+1); got.Of != 0 {
+		if got := DecodeWriteHeader(want, n+1); got.Of != 0 {
 			t.Errorf("%q is accepted for %d rows", want, n+1)
 		}
 		for i := range len(want) - 1 { // the last character has unused bits
 			damaged := []byte(want)
 			damaged[i] ^= 1
-			if DecodeWrite(string(damaged), n).Of != 0 || DecodeWrite(want[:i], n).Of != 0 {
+			if DecodeWriteHeader(string(damaged), n).Of != 0 || DecodeWriteHeader(want[:i], n).Of != 0 {
 				t.Errorf("%q is accepted with damage at byte %d", want, i)
 			}
 		}
@@ -41,7 +41,7 @@ func TestWriteFormat(t *testing.T) {
 
 func TestInvalidWrites(t *testing.T) {
 	for _, index := range [][]int32{{0}, {0, 1, 2}, {1, 1}, {2, 1}, {-1, 0}, {0, 5}} {
-		if _, err := EncodeWrite(Write{Of: 5, Index: index}, 2); !errors.Is(err, tidemill.ErrInvalid) {
+		if _, err := EncodeWriteHeader(Write{Of: 5, Index: index}, 2); !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("%v: got %v, want ErrInvalid", index, err)
 		}
 	}
@@ -52,7 +52,7 @@ func TestMaxWriteRowsFit(t *testing.T) {
 	for i := range int32(MaxWriteRows) {
 		w.Index = append(w.Index, i*(math.MaxInt32/MaxWriteRows)+i%2)
 	}
-	if value, err := EncodeWrite(w, MaxWriteRows); value == "" || err != nil {
+	if value, err := EncodeWriteHeader(w, MaxWriteRows); value == "" || err != nil {
 		t.Errorf("the write is left out: %v", err)
 	}
 }
@@ -66,12 +66,12 @@ func FuzzDecodeWrite(f *testing.F) {
 		n := int64(rows)
 		sealed := binary.LittleEndian.AppendUint32(data[:len(data):len(data)], crc32.ChecksumIEEE(data))
 		for _, value := range []string{string(data), base64.RawStdEncoding.EncodeToString(sealed)} {
-			w := DecodeWrite(value, n)
+			w := DecodeWriteHeader(value, n)
 			if w.Of == 0 {
 				continue
 			}
-			again, err := EncodeWrite(w, n)
-			if err != nil || again != "" && !reflect.DeepEqual(DecodeWrite(again, n), w) {
+			again, err := EncodeWriteHeader(w, n)
+			if err != nil || again != "" && !reflect.DeepEqual(DecodeWriteHeader(again, n), w) {
 				t.Fatalf("%q is decoded as %v, which is encoded as %q: %v", value, w, again, err)
 			}
 		}

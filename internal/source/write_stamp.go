@@ -38,8 +38,8 @@ type Write struct {
 	Index []int32
 }
 
-// A WriteAppender is a Topic that can store a Write with an append.
-type WriteAppender interface {
+// A WriteHeaderAppender is a Topic that can store a Write with an append.
+type WriteHeaderAppender interface {
 	// AppendWrite is like Topic.Append, but also records that the rows are part of w.
 	AppendWrite(ctx context.Context, partition int, rows arrow.RecordBatch, key string, w Write) (tidemill.Range, error)
 }

@@ -16,8 +16,8 @@ type prefixIndex struct {
 	shift uint     // an id's prefix is id >> shift, capped at the last prefix
 }
 
-// newIndex returns the index of ids, and whether they are strictly ascending.
-func newIndex(ids []uint64, mem Allocator) (x prefixIndex, ascending bool) {
+// newPrefixIndex returns the index of ids, and whether they are strictly ascending.
+func newPrefixIndex(ids []uint64, mem Allocator) (x prefixIndex, ascending bool) {
 	n, prefixes, log := len(ids), 1, 0
 	if n == 0 {
 		return x, true

@@ -137,9 +137,9 @@ func NewRows(dim int, f quant.Format, n int, mem Allocator) Rows {
 	return r
 }
 
-// Merge merges sorted runs into one. If several runs contain an id, the last run wins. If their formats differ, the
+// MergeSortedRuns merges sorted runs into one. If several runs contain an id, the last run wins. If their formats differ, the
 // result is unpacked. It may share the memory of a single run.
-func Merge(dim int, runs []Rows, mem Allocator) Rows {
+func MergeSortedRuns(dim int, runs []Rows, mem Allocator) Rows {
 	runs = slices.DeleteFunc(slices.Clone(runs), func(r Rows) bool { return len(r.IDs)+len(r.Gone) == 0 })
 	if len(runs) == 1 {
 		return runs[0]

@@ -21,7 +21,7 @@ type Table struct {
 	below *Table
 
 	counting sync.Mutex
-	counts   map[int][]int64 // cached results of ShardRows, keyed by the number of shards
+	counts   map[int][]int64 // cached results of RowCountsByShard, keyed by the number of shards
 }
 
 // layer is the part of a Table that does not depend on the layers below.
@@ -44,8 +44,8 @@ func (t *Table) Push(r Rows, mem Allocator) (*Table, error) {
 	if len(r.Values) != len(r.IDs)*r.Words() {
 		return nil, tidemill.Invalid("a layer has %d ids and %d weights", "each id needs one weight per table dimension", len(r.IDs), len(r.Values))
 	}
-	ids, ascending := newIndex(r.IDs, mem)
-	gone, goneAscending := newIndex(r.Gone, mem)
+	ids, ascending := newPrefixIndex(r.IDs, mem)
+	gone, goneAscending := newPrefixIndex(r.Gone, mem)
 	if !ascending || !goneAscending {
 		return nil, ErrOrder
 	}
@@ -89,7 +89,7 @@ func (t *Table) MergeTopLayers(n int, mem Allocator) (*Table, error) {
 	for i, l := range merged {
 		runs[i] = l.rows
 	}
-	r, below := Merge(t.rows.Dim, runs, mem), merged[0].below
+	r, below := MergeSortedRuns(t.rows.Dim, runs, mem), merged[0].below
 	if _, collected := mem.(HeapAllocator); !collected && len(r.IDs) > 0 && slices.ContainsFunc(runs, func(in Rows) bool { return unsafe.SliceData(in.IDs) == &r.IDs[0] }) {
 		own := NewRows(r.Dim, r.Format, len(r.IDs), mem)
 		copy(own.IDs, r.IDs)
@@ -108,7 +108,7 @@ func (t *Table) AllRowsUnpacked(dim int) Rows {
 	for _, l := range t.Layers() {
 		runs = append(runs, l.rows)
 	}
-	r := Merge(dim, runs, HeapAllocator{}).Unpacked()
+	r := MergeSortedRuns(dim, runs, HeapAllocator{}).Unpacked()
 	r.Gone = nil
 	return r
 }
@@ -176,9 +176,9 @@ func ShardOf(id uint64, shards int) int {
 	return tidemill.ShardOf(id, shards)
 }
 
-// ShardRows returns the number of rows in each shard, without the fallback rows. Each layer is counted once, so the first call takes
+// RowCountsByShard returns the number of rows in each shard, without the fallback rows. Each layer is counted once, so the first call takes
 // time in proportion to the layers that are new. The caller must not change the result.
-func (t *Table) ShardRows(shards int, mem Allocator) []int64 {
+func (t *Table) RowCountsByShard(shards int, mem Allocator) []int64 {
 	if t == nil {
 		return make([]int64, shards)
 	}
@@ -187,7 +187,7 @@ func (t *Table) ShardRows(shards int, mem Allocator) []int64 {
 	if t.counts[shards] != nil {
 		return t.counts[shards]
 	}
-	counts := slices.Clone(t.below.ShardRows(shards, mem))
+	counts := slices.Clone(t.below.RowCountsByShard(shards, mem))
 	for i, id := range t.rows.IDs {
 		if id <= FallbackID(shards) && !t.below.Has(id) {
 			counts[tidemill.ShardOf(id, shards)]++
@@ -208,8 +208,8 @@ func (t *Table) ShardRows(shards int, mem Allocator) []int64 {
 	return counts
 }
 
-// NonFinite returns an id whose row has a NaN or an infinite weight. Each layer is scanned once.
-func (t *Table) NonFinite(mem Allocator) (id uint64, found bool) {
+// FindNonFiniteRow returns an id whose row has a NaN or an infinite weight. Each layer is scanned once.
+func (t *Table) FindNonFiniteRow(mem Allocator) (id uint64, found bool) {
 	for _, l := range t.Layers() {
 		l.scanned.Do(func() { l.scan(mem) })
 		for _, id := range l.nonFinite {
@@ -242,13 +242,15 @@ func (l *layer) scan(mem Allocator) {
 	}
 }
 
-// TopBytes returns the memory of the newest layer, with its index.
-func (t *Table) TopBytes() int64 { return t.rows.Bytes() + 4*int64(len(t.ids.begin)+len(t.gone.begin)) }
+// TopLayerBytes returns the memory of the newest layer, with its index.
+func (t *Table) TopLayerBytes() int64 {
+	return t.rows.Bytes() + 4*int64(len(t.ids.begin)+len(t.gone.begin))
+}
 
 // Bytes returns the memory of all layers.
 func (t *Table) Bytes() (n int64) {
 	for ; t != nil; t = t.below {
-		n += t.TopBytes()
+		n += t.TopLayerBytes()
 	}
 	return n
 }

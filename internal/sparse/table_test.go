@@ -98,7 +98,7 @@ func compare(r *rapid.T, table *Table, want map[uint64][]float32, ids int) {
 			}
 		}
 	}
-	if got := table.ShardRows(testShards, HeapAllocator{}); !slices.Equal(got, counts) {
+	if got := table.RowCountsByShard(testShards, HeapAllocator{}); !slices.Equal(got, counts) {
 		r.Fatalf("the shards have %v rows, want %v", got, counts)
 	}
 	flat := table.AllRowsUnpacked(testDim)
@@ -124,7 +124,7 @@ func TestIDsOfAnyShape(t *testing.T) {
 				ids[i] = id(i)
 			}
 			slices.Sort(ids)
-			x, ascending := newIndex(ids, HeapAllocator{})
+			x, ascending := newPrefixIndex(ids, HeapAllocator{})
 			if !ascending {
 				t.Fatalf("%s: %d ids are refused", name, n)
 			}
@@ -165,10 +165,10 @@ func TestNonFinite(t *testing.T) {
 	bad, _ := (*Table)(nil).Push(Rows{Dim: 1, IDs: []uint64{1, 2}, Values: []float32{0, float32(math.NaN())}}, HeapAllocator{})
 	still, _ := bad.Push(Rows{Dim: 1, IDs: []uint64{1}, Values: []float32{1}}, HeapAllocator{})
 	healed, _ := still.Push(Rows{Dim: 1, IDs: []uint64{2}, Values: []float32{1}}, HeapAllocator{})
-	if id, found := still.NonFinite(HeapAllocator{}); !found || id != 2 {
+	if id, found := still.FindNonFiniteRow(HeapAllocator{}); !found || id != 2 {
 		t.Errorf("found id %d: %v", id, found)
 	}
-	if _, found := healed.NonFinite(HeapAllocator{}); found {
+	if _, found := healed.FindNonFiniteRow(HeapAllocator{}); found {
 		t.Error("a row that was replaced counts")
 	}
 }

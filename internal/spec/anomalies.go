@@ -32,8 +32,8 @@ const (
 
 const alertsForm = "write how many rows there are to one alert, such as 1 in 1000"
 
-// ParseAlerts reads a value of anomalies.alerts.
-func ParseAlerts(text string) (tidemill.AlertBudget, error) {
+// ParseAlertBudget reads a value of anomalies.alerts.
+func ParseAlertBudget(text string) (tidemill.AlertBudget, error) {
 	if m := alertsPattern.FindStringSubmatch(strings.TrimSpace(text)); m != nil {
 		if n, ok := parseInteger(strings.ReplaceAll(m[1], ",", "")); ok && n >= 2 && n <= maxAlertBudget {
 			return tidemill.AlertBudget(n), nil
@@ -44,7 +44,7 @@ func ParseAlerts(text string) (tidemill.AlertBudget, error) {
 
 func (d *decoder) alertBudget(path string, n ast.Node, v reflect.Value) {
 	s, _ := scalarOf(n)
-	budget, err := ParseAlerts(s.text)
+	budget, err := ParseAlertBudget(s.text)
 	if err != nil {
 		d.failWrongType(path, n, "a budget from 1 in 2 to 1 in 1000000000", alertsForm)
 		return
@@ -54,7 +54,7 @@ func (d *decoder) alertBudget(path string, n ast.Node, v reflect.Value) {
 
 func (d *decoder) halfLife(path string, n ast.Node, v reflect.Value) {
 	s, _ := scalarOf(n)
-	length, err := ParseDelay(s.text)
+	length, err := ParseLabelDelay(s.text)
 	if err != nil || length.Time == 0 && length.Rows == 0 {
 		d.failWrongType(path, n, "a duration above 0 or a number of rows", "write 30d or 100000 rows")
 		return
@@ -62,8 +62,8 @@ func (d *decoder) halfLife(path string, n ast.Node, v reflect.Value) {
 	v.Set(reflect.ValueOf(tidemill.HalfLife{Time: length.Time, Rows: length.Rows}))
 }
 
-// anomaliesSwitch decodes "anomalies: true" and "anomalies: false". It reports whether n is such a plain value.
-func (d *decoder) anomaliesSwitch(path string, n ast.Node, v reflect.Value) bool {
+// decodeAnomaliesBool decodes "anomalies: true" and "anomalies: false". It reports whether n is such a plain value.
+func (d *decoder) decodeAnomaliesBool(path string, n ast.Node, v reflect.Value) bool {
 	s, scalar := scalarOf(n)
 	switch {
 	case !scalar || isNull(n):
@@ -79,9 +79,9 @@ func (d *decoder) anomaliesSwitch(path string, n ast.Node, v reflect.Value) bool
 // anomalyDefaults fills in the defaults that are specific to a job without a label.
 func anomalyDefaults(s *tidemill.Spec) {
 	a := s.Anomalies
-	orText(&s.Label.Type, tidemill.Regression)
-	orText(&s.Architecture.Kind, tidemill.Auto)
-	orText(&s.Gate.Mode, tidemill.GateOff)
+	setTextIfEmpty(&s.Label.Type, tidemill.Regression)
+	setTextIfEmpty(&s.Architecture.Kind, tidemill.Auto)
+	setTextIfEmpty(&s.Gate.Mode, tidemill.GateOff)
 	a.Alerts = cmp.Or(a.Alerts, tidemill.DefaultAlerts)
 	switch {
 	case a.Memory != tidemill.HalfLife{}:
@@ -131,8 +131,8 @@ func (c *checker) anomalies(withTopic bool) {
 	}
 }
 
-// withoutImplied returns s without the settings that follow from the key anomalies, which a job file leaves out.
-func withoutImplied(s *tidemill.Spec) *tidemill.Spec {
+// withoutImpliedAnomalyKeys returns s without the settings that follow from the key anomalies, which a job file leaves out.
+func withoutImpliedAnomalyKeys(s *tidemill.Spec) *tidemill.Spec {
 	if s.HasLabel() {
 		return s
 	}

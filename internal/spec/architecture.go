@@ -71,7 +71,7 @@ func architectureDefaults(s *tidemill.Spec) {
 	}
 }
 
-func architectureZeros(a *tidemill.Architecture, refuse noZero) {
+func rejectArchitectureZeros(a *tidemill.Architecture, refuse rejectZeroFunc) {
 	refuse("architecture.dim", a.Dim == 0, 8, "")
 	refuse("architecture.cross_layers", a.CrossLayers == 0 && a.Kind == tidemill.DCN, 3, "give 1 or more")
 	refuse("architecture.huber_delta", a.HuberDelta == 0, 1, "")
@@ -84,9 +84,9 @@ func (c *checker) architecture() {
 	case a.Kind == "":
 		c.add("architecture.kind", "add architecture: {kind: logistic}; kinds are "+strings.Join(kinds, ", "), "the spec names no architecture")
 	case !slices.Contains(kinds, a.Kind):
-		c.add("architecture.kind", suggest(a.Kind, kinds), "unknown architecture %q", a.Kind)
+		c.add("architecture.kind", suggestValidName(a.Kind, kinds), "unknown architecture %q", a.Kind)
 	case a.Kind == tidemill.Graph:
-		c.graph()
+		c.checkGraphArchitecture()
 	case a.Kind == tidemill.Auto: // architecture auto is checked by checker.keysChosenByAuto
 	default:
 		if a.File != "" {
@@ -105,7 +105,7 @@ func (c *checker) architecture() {
 	}
 	switch {
 	case !slices.Contains(losses, a.Loss):
-		c.add("architecture.loss", suggest(a.Loss, losses), "unknown loss %q", a.Loss)
+		c.add("architecture.loss", suggestValidName(a.Loss, losses), "unknown loss %q", a.Loss)
 	case !slices.Contains(ok, a.Loss):
 		c.add("architecture.loss", "leave it out, or use "+strings.Join(ok, " or "), "loss %s does not fit a %s label", a.Loss, label)
 	case a.Kind == tidemill.Logistic && a.Loss != lossLogistic:
@@ -120,8 +120,8 @@ func (c *checker) architecture() {
 	}
 }
 
-// graph checks the keys of a graph architecture. The graph file itself is checked where it is read.
-func (c *checker) graph() {
+// checkGraphArchitecture checks the keys of a graph architecture. The graph file itself is checked where it is read.
+func (c *checker) checkGraphArchitecture() {
 	a := &c.s.Architecture
 	if a.File == "" {
 		c.add("architecture.file", "add file: PATH, naming the file that tidemill.keras.export wrote", "kind graph needs a graph file")
@@ -158,7 +158,7 @@ func (c *checker) sizesAndInit() {
 	} else {
 		c.requireInRange("architecture.dim", a.Dim, 1, 4096)
 		if distributions := []string{tidemill.Normal, tidemill.Uniform}; a.Init != "" && !slices.Contains(distributions, a.Init) {
-			c.add("architecture.init", suggest(a.Init, distributions), "unknown distribution %q", a.Init)
+			c.add("architecture.init", suggestValidName(a.Init, distributions), "unknown distribution %q", a.Init)
 		}
 		if !(a.InitScale > 0 && a.InitScale <= 1000) {
 			c.add("architecture.init_scale", "give a small number such as 0.01", "init_scale must be above 0 and at most 1000, not %v", a.InitScale)
@@ -171,11 +171,11 @@ func (c *checker) sizesAndInit() {
 		}
 		return
 	}
-	c.layers("hidden", a.Hidden)
+	c.checkLayerWidths("hidden", a.Hidden)
 }
 
-// layers checks a list of layer widths.
-func (c *checker) layers(key string, widths []int) {
+// checkLayerWidths checks a list of layer widths.
+func (c *checker) checkLayerWidths(key string, widths []int) {
 	if len(widths) == 0 || len(widths) > 32 {
 		c.add("architecture."+key, "list the width of each layer, e.g. [64, 32]", "%s needs 1 to 32 layers, not %d", key, len(widths))
 	}
@@ -206,7 +206,7 @@ func (c *checker) deepModelKeys() {
 		}
 	}
 	if a.Kind == tidemill.DLRM {
-		c.layers("bottom", a.Bottom)
+		c.checkLayerWidths("bottom", a.Bottom)
 	}
 	if a.Kind == tidemill.DCN {
 		c.requireInRange("architecture.cross_layers", a.CrossLayers, 1, 32)
@@ -216,7 +216,7 @@ func (c *checker) deepModelKeys() {
 	e, known := engine.CapabilitiesOf(c.s.Engine)
 	switch {
 	case a.Precision != "" && !slices.Contains(precisions, a.Precision):
-		c.add("architecture.precision", suggest(a.Precision, precisions), "unknown precision %q", a.Precision)
+		c.add("architecture.precision", suggestValidName(a.Precision, precisions), "unknown precision %q", a.Precision)
 	case a.Precision != "" && known && !slices.Contains(e.Precisions, a.Precision):
 		c.add("architecture.precision", "leave it out, or use engine: native", "engine %s computes in %s", e.Name, strings.Join(e.Precisions, " or "))
 	}

@@ -21,8 +21,8 @@ var modelNames = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,128}$`)
 // problem is one error in a spec, with the path of the key that it concerns.
 type problem = feature.Problem
 
-// suggest returns the remedy for a name that is not in valid.
-func suggest(name string, valid []string) string {
+// suggestValidName returns the remedy for a name that is not in valid.
+func suggestValidName(name string, valid []string) string {
 	if near := tidemill.Nearest(name, valid); near != "" && name != "" {
 		return "did you mean " + near + "?"
 	}
@@ -50,7 +50,7 @@ func findProblems(s *tidemill.Spec, schema *arrow.Schema) []problem {
 	if s.Time.MaxOutOfOrder > 0 && s.Time.Column == "" {
 		c.add("time.max_out_of_order", "add column: to time", "max_out_of_order has no meaning without a time column")
 	}
-	c.delay(schema != nil)
+	c.checkLabelDelay(schema != nil)
 	c.eventTime(schema != nil)
 	c.series(schema != nil)
 	if s.HasLabel() {

@@ -104,8 +104,8 @@ func keyDisplayName(path string) string {
 	return path
 }
 
-// resolve follows anchors, aliases and tags. ok is false if it has reported a problem.
-func (d *decoder) resolve(path string, n ast.Node) (out ast.Node, ok bool) {
+// resolveAliases follows anchors, aliases and tags. ok is false if it has reported a problem.
+func (d *decoder) resolveAliases(path string, n ast.Node) (out ast.Node, ok bool) {
 	for range maxDepth {
 		switch t := n.(type) {
 		case *ast.AnchorNode:
@@ -139,7 +139,7 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 	if d.stopped() {
 		return
 	}
-	n, ok := d.resolve(path, n)
+	n, ok := d.resolveAliases(path, n)
 	if !ok || !d.chargeExpansion(path, n) {
 		return
 	}
@@ -155,7 +155,7 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 			return
 		}
 	}
-	if v.Type() == typeAnomalies && d.anomaliesSwitch(path, n, v) {
+	if v.Type() == typeAnomalies && d.decodeAnomaliesBool(path, n, v) {
 		return
 	}
 	if v.Kind() == reflect.Pointer {
@@ -174,7 +174,7 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 	case v.Type() == typeInterval:
 		d.interval(path, n, v.Addr().Interface().(*tidemill.Interval))
 	case v.Type() == typeDelay:
-		d.delay(path, n, v.Addr().Interface().(*tidemill.Delay))
+		d.decodeLabelDelay(path, n, v.Addr().Interface().(*tidemill.Delay))
 	case v.Type() == typeAlerts:
 		d.alertBudget(path, n, v)
 	case v.Type() == typeHalfLife:
@@ -194,7 +194,7 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 	case v.Kind() == reflect.Struct:
 		d.mapping(path, n, v, nil)
 		if v.Type() == typeGate {
-			onOff(v.Addr().Interface().(*tidemill.GateSpec))
+			boolToGateMode(v.Addr().Interface().(*tidemill.GateSpec))
 		}
 		if f, ok := v.Addr().Interface().(*tidemill.FeatureSpec); ok && d.raw[path+".standardize"] {
 			f.Raw = true
@@ -206,8 +206,8 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 	}
 }
 
-// onOff maps the gate modes true and false to on and off, because YAML 1.1 reads a bare on or off as a boolean.
-func onOff(g *tidemill.GateSpec) {
+// boolToGateMode maps the gate modes true and false to on and off, because YAML 1.1 reads a bare on or off as a boolean.
+func boolToGateMode(g *tidemill.GateSpec) {
 	switch g.Mode {
 	case "true":
 		g.Mode = tidemill.GateOn
@@ -276,7 +276,7 @@ func (d *decoder) forEachPair(path string, pairs []*ast.MappingValueNode, keys [
 			known = known || k == s.text
 		}
 		if !known {
-			remedy, instead := suggest(s.text, keys), at
+			remedy, instead := suggestValidName(s.text, keys), at
 			if near := tidemill.Nearest(s.text, keys); near != "" {
 				// Do not also report the intended key as missing.
 				instead = strings.TrimSuffix(at, s.text) + near
@@ -486,7 +486,7 @@ func (d *decoder) interval(path string, n ast.Node, v *tidemill.Interval) {
 		return
 	}
 	d.forEachPair(path, pairs, []string{"every", "keep"}, func(key, at string, n ast.Node) {
-		n, ok := d.resolve(at, n)
+		n, ok := d.resolveAliases(at, n)
 		if !ok {
 			return
 		}
@@ -537,7 +537,7 @@ func (d *decoder) tableOptimizers(path string, n ast.Node, v *map[string]tidemil
 	}
 	*v = map[string]tidemill.OptimizerChoice{}
 	d.forEachPair(path, pairs, nil, func(table, at string, n ast.Node) {
-		n, ok := d.resolve(at, n)
+		n, ok := d.resolveAliases(at, n)
 		if !ok {
 			return
 		}
@@ -567,7 +567,7 @@ func (d *decoder) optimizer(path string, n ast.Node, v *tidemill.OptimizerChoice
 	kinds := optim.Kinds()
 	if s, ok := scalarOf(n); ok {
 		if _, known := optim.Keys(s.text); !known {
-			d.fail(path, d.doc.PositionOf(path), fmt.Sprintf("unknown optimizer %q", s.text), suggest(s.text, kinds))
+			d.fail(path, d.doc.PositionOf(path), fmt.Sprintf("unknown optimizer %q", s.text), suggestValidName(s.text, kinds))
 			return
 		}
 		v.Kind = s.text
@@ -584,7 +584,7 @@ func (d *decoder) optimizer(path string, n ast.Node, v *tidemill.OptimizerChoice
 	}
 	d.forEachPair(path, pairs, kinds, func(kind, at string, n ast.Node) {
 		v.Kind = kind
-		n, ok := d.resolve(at, n)
+		n, ok := d.resolveAliases(at, n)
 		if !ok || isNull(n) {
 			return
 		}

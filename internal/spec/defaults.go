@@ -27,7 +27,7 @@ func fillDefaults(s *tidemill.Spec) {
 		setIfZero(&s.Dedup.Within, time.Hour)
 	}
 	if s.Series.On() && s.Series.Periods == nil {
-		s.Series.Periods = series.Periods(s.Series.Step)
+		s.Series.Periods = series.DefaultPeriods(s.Series.Step)
 	}
 	for i := range s.Columns {
 		setIfZero(&s.Columns[i].Within, s.Columns[i].Period)
@@ -35,7 +35,7 @@ func fillDefaults(s *tidemill.Spec) {
 	if !s.HasLabel() {
 		anomalyDefaults(s)
 	}
-	orText(&s.Label.Type, tidemill.Binary)
+	setTextIfEmpty(&s.Label.Type, tidemill.Binary)
 	for i := range s.Features {
 		f := &s.Features[i]
 		for _, c := range s.Columns {
@@ -44,7 +44,7 @@ func fillDefaults(s *tidemill.Spec) {
 				setIfZero(&f.MultiHot.Max, c.N)
 			}
 		}
-		feature.Defaults(f)
+		feature.SetDefaults(f)
 	}
 	if s.Features != nil && reflect.ValueOf(s.Architecture).IsZero() {
 		s.Architecture.Kind = tidemill.Auto
@@ -70,7 +70,7 @@ func setIfZero[T int | int64 | float64 | time.Duration](v *T, def T) {
 	}
 }
 
-func orText(v *string, def string) {
+func setTextIfEmpty(v *string, def string) {
 	if *v == "" {
 		*v = def
 	}
@@ -101,8 +101,8 @@ func clone(s *tidemill.Spec) *tidemill.Spec {
 	return &c
 }
 
-// noZero reports a problem if the file has an explicit zero at path. def is the key's default.
-type noZero func(path string, zero bool, def any, remedy string)
+// rejectZeroFunc reports a problem if the file has an explicit zero at path. def is the key's default.
+type rejectZeroFunc func(path string, zero bool, def any, remedy string)
 
 // reportExplicitZeros reports the explicit zeros that a non-zero default would silently replace.
 func reportExplicitZeros(d *Document) []problem {
@@ -115,16 +115,16 @@ func reportExplicitZeros(d *Document) []problem {
 	}
 	refuse("shards", s.Shards == 0, tidemill.DefaultShards, "")
 	refuse("dedup.within", s.Dedup.Within == 0, "1h", "")
-	trainZeros(&s.Train, refuse)
-	gateZeros(&s.Gate, refuse)
-	serveZeros(&s.Serve, refuse)
-	architectureZeros(&s.Architecture, refuse)
-	optimizerZeros(&s.Optimizer, refuse)
-	featureZeros(s.Features, refuse)
+	rejectTrainZeros(&s.Train, refuse)
+	rejectGateZeros(&s.Gate, refuse)
+	rejectServeZeros(&s.Serve, refuse)
+	rejectArchitectureZeros(&s.Architecture, refuse)
+	rejectOptimizerZeros(&s.Optimizer, refuse)
+	rejectFeatureZeros(s.Features, refuse)
 	return c.problems
 }
 
-func featureZeros(all []tidemill.FeatureSpec, refuse noZero) {
+func rejectFeatureZeros(all []tidemill.FeatureSpec, refuse rejectZeroFunc) {
 	for i := range all {
 		f := &all[i]
 		at := func(key string) string { return "features[" + itoa(i) + "]." + key }

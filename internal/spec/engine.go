@@ -20,7 +20,7 @@ func (c *checker) engine() {
 	case s.Engine == tidemill.DeviceCUDA:
 		c.add("engine", "write device: cuda instead", "cuda is a device, not an engine")
 	default:
-		c.add("engine", suggest(s.Engine, engine.Names()), "unknown engine %q", s.Engine)
+		c.add("engine", suggestValidName(s.Engine, engine.Names()), "unknown engine %q", s.Engine)
 	}
 	if i := feature.FirstAttentionFeature(s); i >= 0 && known && !a.Attention {
 		c.add(fmt.Sprintf("features[%d].multi_hot.attend", i), "use engine: native, or leave attend out", "engine %s does not compute attention", a.Name)
@@ -31,14 +31,14 @@ func (c *checker) engine() {
 			c.add("device", "write cuda:0 for the first GPU", "device %q is not a valid GPU name", s.Device)
 		}
 	} else if s.Device != "" && !slices.Contains(engine.Devices, s.Device) {
-		remedy := suggest(s.Device, engine.Devices)
+		remedy := suggestValidName(s.Device, engine.Devices)
 		if strings.HasPrefix(strings.ToLower(s.Device), "gpu") { // for "gpu", the closest valid spelling would be "cpu", which is bad advice
 			remedy = "write device: " + tidemill.DeviceCUDA
 		}
 		c.add("device", remedy, "unknown device %q", s.Device)
 		return
 	}
-	why := engine.UnsupportedOnGPU(s)
+	why := engine.WhyUnsupportedOnGPU(s)
 	if !known || s.Device == "" || s.Device == tidemill.DeviceCPU || why == "" {
 		return
 	}

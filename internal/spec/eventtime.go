@@ -38,6 +38,6 @@ func (c *checker) eventTime(withTopic bool) {
 		c.add("dedup.within", "add column: to dedup", "dedup.within needs the column that identifies a row")
 	}
 	if h := s.Gate.History; h != "" && h != tidemill.HistoryHold && h != tidemill.HistoryServe {
-		c.add("gate.history", suggest(h, []string{tidemill.HistoryHold, tidemill.HistoryServe}), "unknown value %q", h)
+		c.add("gate.history", suggestValidName(h, []string{tidemill.HistoryHold, tidemill.HistoryServe}), "unknown value %q", h)
 	}
 }

@@ -10,8 +10,8 @@ import (
 const gateClip = 0.5
 
 func gateDefaults(g *tidemill.GateSpec) {
-	orText(&g.Mode, tidemill.GateOn)
-	orText(&g.Prove, tidemill.ProveLine)
+	setTextIfEmpty(&g.Mode, tidemill.GateOn)
+	setTextIfEmpty(&g.Prove, tidemill.ProveLine)
 	setIfZero(&g.Margin, 0.01)
 	setIfZero(&g.Alpha, 0.01)
 	setIfZero(&g.Clip, gateClip)
@@ -19,7 +19,7 @@ func gateDefaults(g *tidemill.GateSpec) {
 	setIfZero(&g.MaxExamples, 20*min(g.MinExamples, 1<<58))
 }
 
-func gateZeros(g *tidemill.GateSpec, refuse noZero) {
+func rejectGateZeros(g *tidemill.GateSpec, refuse rejectZeroFunc) {
 	refuse("gate.margin", g.Margin == 0, 0.01, "give a small number such as 1e-6")
 	refuse("gate.alpha", g.Alpha == 0, 0.01, "")
 	refuse("gate.clip", g.Clip == 0, 0.5, "")
@@ -30,10 +30,10 @@ func gateZeros(g *tidemill.GateSpec, refuse noZero) {
 func (c *checker) gate() {
 	g := &c.s.Gate
 	if modes := []string{tidemill.GateOn, tidemill.GateOff}; !slices.Contains(modes, g.Mode) {
-		c.add("gate.mode", suggest(g.Mode, modes), "unknown gate mode %q", g.Mode)
+		c.add("gate.mode", suggestValidName(g.Mode, modes), "unknown gate mode %q", g.Mode)
 	}
 	if proofs := []string{tidemill.ProveLine, tidemill.ProveNotWorse, tidemill.ProveHarm}; !slices.Contains(proofs, g.Prove) {
-		c.add("gate.prove", suggest(g.Prove, proofs), "unknown value %q for gate.prove", g.Prove)
+		c.add("gate.prove", suggestValidName(g.Prove, proofs), "unknown value %q for gate.prove", g.Prove)
 	}
 	c.positive("gate.margin", g.Margin)
 	if !(g.Alpha > 0 && g.Alpha < 1) {

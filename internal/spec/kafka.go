@@ -29,7 +29,7 @@ func (c *checker) kafka(path string, k *tidemill.KafkaSpec) {
 	}
 	format := cmp.Or(k.Format, tidemill.KafkaArrow)
 	if !slices.Contains(formats, format) {
-		c.add(path+".format", suggest(format, formats), "unknown record format %q", format)
+		c.add(path+".format", suggestValidName(format, formats), "unknown record format %q", format)
 		return
 	}
 	only := func(key string, set bool, of ...string) {
@@ -73,7 +73,7 @@ func (c *checker) kafka(path string, k *tidemill.KafkaSpec) {
 	if s := k.SASL; s != nil {
 		mechanisms := []string{tidemill.SASLPlain, tidemill.SASLScram256, tidemill.SASLScram512}
 		if !slices.Contains(mechanisms, s.Mechanism) {
-			c.add(path+".sasl.mechanism", suggest(s.Mechanism, mechanisms), "unknown SASL mechanism %q", s.Mechanism)
+			c.add(path+".sasl.mechanism", suggestValidName(s.Mechanism, mechanisms), "unknown SASL mechanism %q", s.Mechanism)
 		}
 		if s.User == "" {
 			c.add(path+".sasl.user", "", "sasl names no user")
@@ -95,8 +95,8 @@ func (c *checker) kafkaColumns(path string, columns []tidemill.ColumnSpec) {
 			c.add(at+".name", "rename or remove one", "column %q is listed twice", col.Name)
 		}
 		seen[col.Name] = true
-		if rows.RecordTypeOf(col.Type) == nil {
-			c.add(at+".type", suggest(col.Type, rows.RecordTypeNames()), "unknown column type %q", col.Type)
+		if rows.KafkaColumnTypeOf(col.Type) == nil {
+			c.add(at+".type", suggestValidName(col.Type, rows.KafkaColumnTypeNames()), "unknown column type %q", col.Type)
 		}
 		switch {
 		case col.Unit == "":

@@ -47,7 +47,7 @@ func defaultOptimizers(s *tidemill.Spec) (sparse, dense tidemill.OptimizerChoice
 	return tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: 0.05}, tidemill.OptimizerChoice{Kind: tidemill.Adam, LR: 0.001}
 }
 
-func optimizerZeros(o *tidemill.OptimizerSpec, refuse noZero) {
+func rejectOptimizerZeros(o *tidemill.OptimizerSpec, refuse rejectZeroFunc) {
 	for _, side := range []struct {
 		path string
 		c    *tidemill.OptimizerChoice
@@ -80,7 +80,7 @@ func (c *checker) optimizers() {
 func (c *checker) optimizer(path string, o *tidemill.OptimizerChoice) {
 	keys, known := optim.Keys(o.Kind)
 	if !known {
-		c.add(path, suggest(o.Kind, optim.Kinds()), "unknown optimizer %q", o.Kind)
+		c.add(path, suggestValidName(o.Kind, optim.Kinds()), "unknown optimizer %q", o.Kind)
 		return
 	}
 	path += "." + o.Kind
@@ -98,18 +98,18 @@ func (c *checker) optimizer(path string, o *tidemill.OptimizerChoice) {
 		c.add(path+".lr", "give alpha alone", "lr and alpha are the same thing for ftrl")
 	}
 	if o.Schedule != nil {
-		c.schedule(path+".schedule", o.Schedule)
+		c.checkLearningRateSchedule(path+".schedule", o.Schedule)
 	}
 }
 
-func (c *checker) schedule(path string, s *tidemill.Schedule) {
+func (c *checker) checkLearningRateSchedule(path string, s *tidemill.Schedule) {
 	names := optim.Schedules()
 	if s.Kind == "" {
 		c.add(path+".kind", "use one of "+strings.Join(names, ", "), "the schedule has no kind")
 		return
 	}
 	if !slices.Contains(names, s.Kind) {
-		c.add(path+".kind", suggest(s.Kind, names), "unknown schedule %q", s.Kind)
+		c.add(path+".kind", suggestValidName(s.Kind, names), "unknown schedule %q", s.Kind)
 		return
 	}
 	c.atLeast(path+".warmup", s.Warmup, 0)

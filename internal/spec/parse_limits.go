@@ -53,9 +53,9 @@ type nestingTracker struct {
 	awaited          bool // whether the last colon or dash is still waiting for its value
 }
 
-// checkShape returns the first token at which the file exceeds a limit, and a message. The token is nil if the file is
+// checkTokenLimits returns the first token at which the file exceeds a limit, and a message. The token is nil if the file is
 // within all limits.
-func checkShape(tokens token.Tokens) (*token.Token, string) {
+func checkTokenLimits(tokens token.Tokens) (*token.Token, string) {
 	s := nestingTracker{levels: []nestingLevel{{}}}
 	for _, t := range tokens {
 		if t.Type == token.CommentType {
@@ -162,8 +162,8 @@ func newExpansionBudget(size int) expansionBudget {
 
 func (a *expansionBudget) isExhausted() bool { return a.nodes < 0 || a.text < 0 || a.columns < 0 }
 
-// tooCostly returns a problem if checking the features of s would be far too expensive for a file of size bytes.
-func tooCostly(s *tidemill.Spec, size int) *problem {
+// checkFeatureCost returns a problem if checking the features of s would be far too expensive for a file of size bytes.
+func checkFeatureCost(s *tidemill.Spec, size int) *problem {
 	lengths := map[string]int{}
 	for i := range s.Columns {
 		m := &s.Columns[i]

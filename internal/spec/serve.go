@@ -11,7 +11,7 @@ func serveDefaults(v *tidemill.ServeSpec) {
 	setIfZero(&v.Keep, 2)
 }
 
-func serveZeros(v *tidemill.ServeSpec, refuse noZero) {
+func rejectServeZeros(v *tidemill.ServeSpec, refuse rejectZeroFunc) {
 	refuse("serve.max_batch", v.MaxBatch == 0, 1024, "")
 	refuse("serve.keep", v.Keep == 0, 2, "give 1 or more")
 }

@@ -128,7 +128,7 @@ func Parse(data []byte, file string) (*Document, error) {
 		return nil, joinSortedErrors(d.errs)
 	}
 	problems := append(reportExplicitZeros(doc), rewriteScoreColumns(doc)...)
-	if p := tooCostly(doc.Spec, len(data)); p != nil {
+	if p := checkFeatureCost(doc.Spec, len(data)); p != nil {
 		return nil, joinSortedErrors(append(d.errs, doc.toInputError(*p)))
 	}
 	if !doc.SetsKey("rules") {

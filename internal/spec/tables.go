@@ -15,7 +15,7 @@ func (c *checker) tables() {
 		t, path := c.s.Tables[name], "tables."+name
 		c.tableExists(path, name)
 		if _, ok := quant.Parse(t.Values); !ok {
-			c.add(path+".values", suggest(t.Values, quant.Names()), "unknown values %q", t.Values)
+			c.add(path+".values", suggestValidName(t.Values, quant.FormatNames()), "unknown values %q", t.Values)
 		}
 		if e := t.Expire; e != (tidemill.Expiry{}) {
 			c.atLeast(path+".expire.every", e.Every, 1000)

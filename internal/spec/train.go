@@ -19,7 +19,7 @@ func trainDefaults(s *tidemill.Spec) {
 	// The architectures auto and graph are excluded, because their own learning rates assume their usual batch sizes.
 	if k := s.Architecture.Kind; edition.SmallFirstBatch.In(s.Rules) && k != tidemill.Auto && k != tidemill.Graph {
 		setIfZero(&t.FirstBatch, 1)
-		orText(&t.Reduction, defaultReduction(s))
+		setTextIfEmpty(&t.Reduction, defaultReduction(s))
 	}
 	setIfZero(&t.Linger, 200*time.Millisecond)
 	if t.Snapshot.Rows == 0 && t.Snapshot.Time == 0 {
@@ -31,7 +31,7 @@ func trainDefaults(s *tidemill.Spec) {
 	}
 }
 
-func trainZeros(t *tidemill.TrainSpec, refuse noZero) {
+func rejectTrainZeros(t *tidemill.TrainSpec, refuse rejectZeroFunc) {
 	refuse("train.batch", t.Batch == 0, DefaultBatch, "give 1 or more rows")
 	refuse("train.first_batch", t.FirstBatch == 0, 1, "give 1 or more rows")
 	refuse("train.lanes", t.Lanes == 0, "chosen from the topic's partitions", "give 1 or more lanes")
@@ -65,15 +65,15 @@ func (c *checker) train() {
 		}
 		c.add("train.first_batch", "", "train.first_batch must be 1 to %s, which is %d, not %d", key, max(t.Batch, t.Round), t.FirstBatch)
 	}
-	c.lanes()
+	c.checkOrderAndLanes()
 	if t.Linger < 0 {
 		c.add("train.linger", "", "train.linger is negative: %v", t.Linger)
 	}
 	if all := []string{tidemill.ReduceMean, tidemill.ReduceSum}; t.Reduction != "" && !slices.Contains(all, t.Reduction) {
-		c.add("train.reduction", suggest(t.Reduction, all), "unknown reduction %q", t.Reduction)
+		c.add("train.reduction", suggestValidName(t.Reduction, all), "unknown reduction %q", t.Reduction)
 	}
 	c.atLeast("train.staleness", int64(t.Staleness), -1)
-	c.hot()
+	c.checkHotRows()
 	if t.Snapshot.Rows < 0 || t.Snapshot.Time < 0 || t.Snapshot.Rows > 0 && t.Snapshot.Time > 0 {
 		c.add("train.snapshot", "give either a number of rows or a duration, above 0", "train.snapshot has an invalid interval")
 	}
@@ -86,14 +86,14 @@ func (c *checker) train() {
 // maxLanes is the upper limit of train.lanes, the number of batches that workers can train in parallel.
 const maxLanes = 256
 
-// lanes validates train.order, train.lanes and train.round, the keys of a job that merges its topic's partitions into
+// checkOrderAndLanes validates train.order, train.lanes and train.round, the keys of a job that merges its topic's partitions into
 // one log.
-func (c *checker) lanes() {
+func (c *checker) checkOrderAndLanes() {
 	t := &c.s.Train
 	c.requireInRange("train.lanes", t.Lanes, 0, maxLanes)
 	c.requireInRange("train.round", t.Round, 0, 1<<20)
 	if all := []string{tidemill.OrderTime, tidemill.OrderOff}; t.Order != "" && !slices.Contains(all, t.Order) {
-		c.add("train.order", suggest(t.Order, all), "unknown order %q", t.Order)
+		c.add("train.order", suggestValidName(t.Order, all), "unknown order %q", t.Order)
 	}
 	for _, k := range []struct {
 		path string
@@ -116,8 +116,8 @@ func (c *checker) lanes() {
 	}
 }
 
-// hot validates the settings for hot rows, the parameter rows that workers cache.
-func (c *checker) hot() {
+// checkHotRows validates the settings for hot rows, the parameter rows that workers cache.
+func (c *checker) checkHotRows() {
 	t := &c.s.Train
 	c.requireInRange("train.hot_rows", t.HotRows, 0, 10_000_000)
 	c.requireInRange("train.hot_batches", t.HotBatches, 0, 1_000_000)

@@ -29,13 +29,13 @@ func parseYAML(data []byte, file string) (root ast.Node, err error) {
 	}()
 	text := string(ToUTF8(data))
 	tokens := tokenize(text)
-	if at, what := checkShape(tokens); at != nil {
+	if at, what := checkTokenLimits(tokens); at != nil {
 		return nil, &tidemill.InputError{Place: tokenPosition(at, file), What: what}
 	}
 	f, err := parser.Parse(tokens, 0)
 	if err != nil && strings.Contains(text, "\u00a0") { // code copied from a web page often has non-breaking spaces
 		tokens = tokenize(strings.ReplaceAll(text, "\u00a0", " "))
-		if at, _ := checkShape(tokens); at == nil {
+		if at, _ := checkTokenLimits(tokens); at == nil {
 			if g, gerr := parser.Parse(tokens, 0); gerr == nil {
 				f, err = g, nil
 			}

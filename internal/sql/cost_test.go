@@ -159,7 +159,7 @@ func submit(yaml []byte, rows arrow.RecordBatch, pipe bool) error {
 	}
 	columns, err := doc.Columns(rows.Schema())
 	if err == nil {
-		_, err = columns.NewMaker().WithComputedColumns(rows)
+		_, err = columns.NewEvaluator().WithComputedColumns(rows)
 	}
 	return err
 }

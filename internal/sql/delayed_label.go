@@ -36,30 +36,30 @@ const valueForm = "COALESCE((SELECT SUM(c.amount) FROM chargebacks c WHERE c.pay
 // laterFunctions maps the aggregate functions that a label subquery may use to their join functions.
 var laterFunctions = map[string]join.LabelAggregate{"COUNT": join.Count, "SUM": join.Sum, "AVG": join.Mean, "MIN": join.Min, "MAX": join.Max}
 
-// atLater reports whether the next tokens begin a subquery that takes a delayed label from another topic.
-func (r *parser) atLater() bool {
-	return r.Is("EXISTS", "(") || (r.Is("(", "SELECT") || r.Is("COALESCE", "(", "(", "SELECT")) && r.hasWhere()
+// atDelayedLabelSubquery reports whether the next tokens begin a subquery that takes a delayed label from another topic.
+func (r *parser) atDelayedLabelSubquery() bool {
+	return r.Is("EXISTS", "(") || (r.Is("(", "SELECT") || r.Is("COALESCE", "(", "(", "SELECT")) && r.nextParensHaveWhere()
 }
 
-// hasWhere reports whether the next parentheses contain a WHERE. Subqueries without one are rejected by the expression
+// nextParensHaveWhere reports whether the next parentheses contain a WHERE. Subqueries without one are rejected by the expression
 // parser.
-func (r *parser) hasWhere() bool {
+func (r *parser) nextParensHaveWhere() bool {
 	for i, open := 0, 0; ; i++ {
 		switch t := r.PeekAt(i); {
-		case isToken(t, "WHERE"):
+		case isKeywordOrSymbol(t, "WHERE"):
 			return true
-		case isToken(t, "("):
+		case isKeywordOrSymbol(t, "("):
 			open++
-		case t.Kind == expr.End, isToken(t, ")") && open == 1:
+		case t.Kind == expr.End, isKeywordOrSymbol(t, ")") && open == 1:
 			return false
-		case isToken(t, ")"):
+		case isKeywordOrSymbol(t, ")"):
 			open--
 		}
 	}
 }
 
-// isToken reports whether t is a keyword or symbol.
-func isToken(t expr.Token, text string) bool {
+// isKeywordOrSymbol reports whether t is a keyword or symbol.
+func isKeywordOrSymbol(t expr.Token, text string) bool {
 	return (t.Kind == expr.Word || t.Kind == expr.Symbol) && strings.EqualFold(t.Text, text)
 }
 
@@ -92,7 +92,7 @@ func (r *parser) labelSelectList() (q join.Query) {
 	r.Tables = own[max(0, len(own)-1):] // an alias hides the topic's name
 	q.Function = join.First
 	f, aggregate := laterFunctions[strings.ToUpper(r.Peek().Text)]
-	if aggregate = aggregate && isToken(r.PeekAt(1), "("); aggregate {
+	if aggregate = aggregate && isKeywordOrSymbol(r.PeekAt(1), "("); aggregate {
 		q.Function = f
 		r.Next()
 		r.Next()
@@ -101,7 +101,7 @@ func (r *parser) labelSelectList() (q join.Query) {
 		r.Fail(r.Peek().At, "leave it out", "there is no DISTINCT in a label")
 	}
 	if q.Function != join.Count || !r.Accept("*") {
-		if t, found := r.otherTopic(r.Tables); found {
+		if t, found := r.findOtherTopicColumn(r.Tables); found {
 			r.Fail(t.At, "write "+valueForm, "the value can read only columns of the label")
 		}
 		q.Value = r.Expr().String()
@@ -112,27 +112,27 @@ func (r *parser) labelSelectList() (q join.Query) {
 	return q
 }
 
-// otherTopic searches the next condition or value for a column of another topic. The argument own lists the names that
+// findOtherTopicColumn searches the next condition or value for a column of another topic. The argument own lists the names that
 // do not count as another topic.
-func (r *parser) otherTopic(own []string) (t expr.Token, found bool) {
+func (r *parser) findOtherTopicColumn(own []string) (t expr.Token, found bool) {
 	for i, open, between := 0, 0, false; ; i++ {
 		switch t = r.PeekAt(i); {
 		case t.Kind == expr.End:
 			return t, false
-		case isToken(t, "."): // the name after a dot is neither a topic nor a keyword
+		case isKeywordOrSymbol(t, "."): // the name after a dot is neither a topic nor a keyword
 			i++
-		case isToken(r.PeekAt(i+1), "."):
+		case isKeywordOrSymbol(r.PeekAt(i+1), "."):
 			if !slices.ContainsFunc(own, func(n string) bool { return strings.EqualFold(n, t.Text) }) {
 				return t, true
 			}
-		case isToken(t, "("), isToken(t, "CASE"):
+		case isKeywordOrSymbol(t, "("), isKeywordOrSymbol(t, "CASE"):
 			open++
-		case open > 0 && (isToken(t, ")") || isToken(t, "END")):
+		case open > 0 && (isKeywordOrSymbol(t, ")") || isKeywordOrSymbol(t, "END")):
 			open--
 		case open > 0:
-		case isToken(t, "BETWEEN"), between && isToken(t, "AND"):
+		case isKeywordOrSymbol(t, "BETWEEN"), between && isKeywordOrSymbol(t, "AND"):
 			between = !between
-		case isToken(t, "AND"), isToken(t, "OR"), isToken(t, ")"), isToken(t, "FROM"), isToken(t, "ORDER"):
+		case isKeywordOrSymbol(t, "AND"), isKeywordOrSymbol(t, "OR"), isKeywordOrSymbol(t, ")"), isKeywordOrSymbol(t, "FROM"), isKeywordOrSymbol(t, "ORDER"):
 			return t, false
 		}
 	}
@@ -152,7 +152,7 @@ func (r *parser) labelCondition(own string) string {
 
 // labelOrderBy parses the clause ORDER BY c.ts [ASC | DESC] LIMIT 1, which selects one label if a row has several.
 func (r *parser) labelOrderBy(l *DelayedLabel, own string) {
-	form := "write ORDER BY " + own + "." + expr.Quote(l.Time) + " LIMIT 1, with DESC for the latest label"
+	form := "write ORDER BY " + own + "." + expr.QuoteIdentifier(l.Time) + " LIMIT 1, with DESC for the latest label"
 	if by := r.parseQualifiedColumn(own); !by.label || !strings.EqualFold(by.column, l.Time) {
 		r.Fail(by.at, form, "labels can be ordered only by their time")
 	}
@@ -191,7 +191,7 @@ func (r *parser) subquery() *DelayedLabel {
 	r.Expect("WHERE", "write "+laterForm)
 	var conditions []string
 	for more := true; more; more = r.Accept("AND") {
-		if _, found := r.otherTopic([]string{own}); found {
+		if _, found := r.findOtherTopicColumn([]string{own}); found {
 			r.labelJoinCondition(l, own)
 		} else {
 			conditions = append(conditions, r.labelCondition(own))
@@ -218,13 +218,13 @@ func (r *parser) subquery() *DelayedLabel {
 // labelJoinCondition parses a condition that joins the label topic to the row's topic by comparing their keys or their times.
 func (r *parser) labelJoinCondition(l *DelayedLabel, own string) {
 	const remedy = "compare only the key and the time with the row, and write other conditions on the label alone: " + laterForm
-	if r.Is("(") || r.Is("NOT") || isToken(r.PeekAt(1), "(") {
+	if r.Is("(") || r.Is("NOT") || isKeywordOrSymbol(r.PeekAt(1), "(") {
 		r.Fail(r.Peek().At, remedy, "this condition reads the row")
 	}
 	first := r.parseQualifiedColumn(own)
 	switch {
 	case r.Accept("="):
-		if !first.label && !isToken(r.PeekAt(1), ".") && r.Peek().Kind != expr.Word {
+		if !first.label && !isKeywordOrSymbol(r.PeekAt(1), ".") && r.Peek().Kind != expr.Word {
 			r.Fail(first.at, "put it in the WHERE of the statement", "this condition reads only the row")
 		}
 		second := r.parseQualifiedColumn(own)

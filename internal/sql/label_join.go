@@ -48,8 +48,8 @@ func (t *Translation) Rows() *Rows {
 	return t.rows
 }
 
-// LabelsLater reports whether a statement defines a model whose labels arrive later, in another topic.
-func LabelsLater(data []byte, file string) bool {
+// HasDelayedLabels reports whether a statement defines a model whose labels arrive later, in another topic.
+func HasDelayedLabels(data []byte, file string) bool {
 	t, err := Translate(data, file)
 	return err == nil && t.rows != nil
 }
@@ -62,14 +62,14 @@ func (r *parser) delayedLabelItem(s *statement) *selectItem {
 	return nil
 }
 
-// ofRows reports whether an option belongs to the pipe that joins rows with their labels. ofBoth reports whether the
+// isLabelJoinOption reports whether an option belongs to the pipe that joins rows with their labels. isJobAndJoinOption reports whether the
 // job needs it too.
-func ofRows(o *option) bool {
+func isLabelJoinOption(o *option) bool {
 	path := strings.Join(o.path, ".")
-	return path == AtSilence || path == "stream.from" || path == "stream.offsets" || strings.HasPrefix(path+".", "stream.kafka.") || ofBoth(o)
+	return path == AtSilence || path == "stream.from" || path == "stream.offsets" || strings.HasPrefix(path+".", "stream.kafka.") || isJobAndJoinOption(o)
 }
 
-func ofBoth(o *option) bool {
+func isJobAndJoinOption(o *option) bool {
 	return slices.Contains([]string{"time.max_out_of_order", "time.zone", "rules"}, strings.Join(o.path, "."))
 }
 
@@ -86,10 +86,10 @@ func (r *parser) generateLabelJoin(s *statement) *Rows {
 		rows.parts = append(rows.parts, copiedRange{b.Len(), b.Len() + len(text), from})
 		b.WriteString(text)
 	}
-	b.WriteString("INSERT INTO " + expr.Quote(rows.Name))
+	b.WriteString("INSERT INTO " + expr.QuoteIdentifier(rows.Name))
 	open := " WITH ("
 	for i := range s.options {
-		if o := &s.options[i]; ofRows(o) {
+		if o := &s.options[i]; isLabelJoinOption(o) {
 			b.WriteString(open)
 			add(o.at, o.to)
 			open = ", "
@@ -100,7 +100,7 @@ func (r *parser) generateLabelJoin(s *statement) *Rows {
 	}
 	b.WriteString("\nSELECT *, ")
 	add(it.at, it.to)
-	b.WriteString(" AS " + expr.Quote(it.name.text) + "\n")
+	b.WriteString(" AS " + expr.QuoteIdentifier(it.name.text) + "\n")
 	add(s.source[0], s.source[1])
 	rows.SQL = b.String()
 	return rows

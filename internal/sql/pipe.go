@@ -229,13 +229,13 @@ func (p *Pipe) ErrorAt(part, what, remedy string) error {
 	return p.errorAtOffset(p.at[part], what, remedy)
 }
 
-// WrongLater returns an error positioned at the delayed label l.
-func (p *Pipe) WrongLater(l *DelayedLabel, what, remedy string) error {
+// ErrorAtDelayedLabel returns an error positioned at the delayed label l.
+func (p *Pipe) ErrorAtDelayedLabel(l *DelayedLabel, what, remedy string) error {
 	return p.errorAtOffset(l.at, what, remedy)
 }
 
-// WrongItem returns an error positioned at Items[i].
-func (p *Pipe) WrongItem(i int, what, remedy string) error {
+// ErrorAtSelectItem returns an error positioned at Items[i].
+func (p *Pipe) ErrorAtSelectItem(i int, what, remedy string) error {
 	return p.errorAtOffset(p.Items[i].at, what, remedy)
 }
 

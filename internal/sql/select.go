@@ -18,8 +18,8 @@ func (r *parser) parseExpression() locatedExpr {
 	return locatedExpr{n, from, r.Peek().At}
 }
 
-// item reads an element of the SELECT list.
-func (r *parser) item(s *statement) {
+// parseSelectItem reads an element of the SELECT list.
+func (r *parser) parseSelectItem(s *statement) {
 	t := r.Peek()
 	var it selectItem
 	switch remedy, over := expr.IsAggregate(t.Text); {
@@ -32,7 +32,7 @@ func (r *parser) item(s *statement) {
 		it.model, it.quantile = r.predict()
 	case r.Is("PREDICT", "("):
 		r.Fail(t.At, "leave it out; a topic is scored by INSERT INTO scored SELECT *, PREDICT(fraud) AS risk FROM payments", "a model does not learn from predictions")
-	case r.atLater():
+	case r.atDelayedLabelSubquery():
 		it.late = r.parseDelayedLabel()
 		it.to = r.Peek().At
 	case r.Is("EXTRACT", "(", "EPOCH", "FROM") && strings.EqualFold(r.PeekAt(6).Text, "LAG") && r.PeekAt(5).Text == "-":
@@ -60,7 +60,7 @@ func (r *parser) item(s *statement) {
 	}
 	it.name = r.aliasClause(&it, t)
 	if s.names[it.name.text] {
-		r.Fail(it.name.at, "give one of them another name", "column %s is already defined", expr.Quote(it.name.text))
+		r.Fail(it.name.at, "give one of them another name", "column %s is already defined", expr.QuoteIdentifier(it.name.text))
 	}
 	s.names[it.name.text] = true
 	s.items = append(s.items, it)
@@ -98,7 +98,7 @@ func (r *parser) aliasClause(it *selectItem, first expr.Token) identifier {
 	}
 	t := r.Peek()
 	if (t.Kind == expr.Word || t.Kind == expr.Name) && !isClauseKeyword(t.Text) {
-		r.Fail(t.At, "write AS "+expr.Quote(t.Text), "AS is missing before the name %s", t)
+		r.Fail(t.At, "write AS "+expr.QuoteIdentifier(t.Text), "AS is missing before the name %s", t)
 	}
 	if it.node == nil || it.node.Op != expr.OpColumn {
 		r.Fail(first.At, "add AS and a name", "the column %s has no name", shortenForMessage(r.text[first.At:t.At]))

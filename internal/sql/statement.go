@@ -125,7 +125,7 @@ func (r *parser) statement() *statement {
 	}
 	r.Tables = from
 	for {
-		r.item(s)
+		r.parseSelectItem(s)
 		if !r.Accept(",") {
 			break
 		}
@@ -253,7 +253,7 @@ func (r *parser) rejectInsertKeywords() {
 func (r *parser) name(what, remedy string) identifier {
 	t := r.Next()
 	if t.Kind == expr.Text {
-		r.Fail(t.At, "write "+expr.Quote(t.Text), "a name must be unquoted or in double quotes")
+		r.Fail(t.At, "write "+expr.QuoteIdentifier(t.Text), "a name must be unquoted or in double quotes")
 	}
 	if t.Kind != expr.Word && t.Kind != expr.Name || t.Kind == expr.Word && isClauseKeyword(t.Text) {
 		r.Fail(t.At, remedy, "the name of %s is missing before %s", what, t)

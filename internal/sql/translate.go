@@ -114,8 +114,8 @@ func (n *yamlNode) find(key string) *yamlNode {
 	return nil
 }
 
-// named returns the item of a YAML list whose "name" key has the given value, or nil.
-func (n *yamlNode) named(name string) *yamlNode {
+// findItemByName returns the item of a YAML list whose "name" key has the given value, or nil.
+func (n *yamlNode) findItemByName(name string) *yamlNode {
 	return n.lookUp(spec.Quote(name), func(p *yamlNode) string {
 		if own := cmp.Or(p.find("name"), p.find("column")); own != nil {
 			return own.value
@@ -173,7 +173,7 @@ func (r *parser) buildJobTree(s *statement) *yamlNode {
 	listed := label.find("column") != nil
 	for _, renames := range []bool{false, true} { // apply renames last, because other options refer to a column by its old name
 		for i := range s.options {
-			if o := &s.options[i]; ofRows(o) && topic != s.topic.text && !ofBoth(o) {
+			if o := &s.options[i]; isLabelJoinOption(o) && topic != s.topic.text && !isJobAndJoinOption(o) {
 				continue
 			} else if (len(o.path) == 3 && o.path[2] == "name") == renames {
 				r.addOption(root, o)
@@ -279,10 +279,10 @@ func (w *window) keyAsYAML() string {
 // If that text has comments or topic qualifiers, it formats the expression instead.
 func (r *parser) addExpression(to *yamlNode, key string, p *locatedExpr) {
 	text := strings.TrimSpace(r.text[p.from:p.to])
-	again, err := expr.Parse(strings.Map(oneLine, text))
+	again, err := expr.Parse(strings.Map(newlineOrTabToSpace, text))
 	exact := err == nil && again.String() == p.node.String() && !strings.Contains(text, "--")
 	if exact {
-		text = strings.Map(oneLine, text)
+		text = strings.Map(newlineOrTabToSpace, text)
 	} else {
 		text = p.node.String()
 	}
@@ -326,7 +326,7 @@ var measures = map[string]string{
 	"MAX_BY": tidemill.MeasureRecent, "ARG_MAX": tidemill.MeasureRecent,
 }
 
-func oneLine(r rune) rune {
+func newlineOrTabToSpace(r rune) rune {
 	if r == '\n' || r == '\t' {
 		return ' '
 	}
@@ -349,7 +349,7 @@ func (r *parser) addOption(root *yamlNode, o *option) {
 		last := i == len(o.path)-1
 		var next *yamlNode
 		if at == root.find("features") || at == root.find("columns") {
-			if next = at.named(key); next == nil && at.key == "features" && !last && o.path[i+1] == "cross" {
+			if next = at.findItemByName(key); next == nil && at.key == "features" && !last && o.path[i+1] == "cross" {
 				next = at.add("", "", o.at)
 				next.add("name", spec.Quote(key), o.at)
 			}
@@ -367,7 +367,7 @@ func (r *parser) addOption(root *yamlNode, o *option) {
 				if near := tidemill.Nearest(key, names); near != "" {
 					remedy = "did you mean " + near + "?"
 				}
-				r.Fail(o.at, remedy, "the SELECT list has no column %s", expr.Quote(key))
+				r.Fail(o.at, remedy, "the SELECT list has no column %s", expr.QuoteIdentifier(key))
 			}
 			if last {
 				r.Fail(o.at, "name one of its settings, as in features.amount.log1p = TRUE", "%s is a whole column", full)

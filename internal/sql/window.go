@@ -198,7 +198,7 @@ func (r *parser) resolveWindows(s *statement) {
 		w := s.windows[ref.name.text]
 		if w == nil {
 			names := slices.Sorted(maps.Keys(s.windows))
-			remedy := "add WINDOW " + expr.Quote(ref.name.text) + " AS (" + example + ")"
+			remedy := "add WINDOW " + expr.QuoteIdentifier(ref.name.text) + " AS (" + example + ")"
 			if near := tidemill.Nearest(ref.name.text, names); near != "" {
 				remedy = "did you mean " + near + "?"
 			}
@@ -220,7 +220,7 @@ func (r *parser) resolveWindows(s *statement) {
 		case history && it.over.exclude == 0:
 			r.Fail(it.over.at, "add EXCLUDE CURRENT ROW at the end of the window", "a history holds the values before the row, and this window includes the row")
 		case history && it.newest.text != it.over.order.text:
-			r.Fail(it.newest.at, "write "+expr.Quote(it.over.order.text), "a history is ordered by the time of its window")
+			r.Fail(it.newest.at, "write "+expr.QuoteIdentifier(it.over.order.text), "a history is ordered by the time of its window")
 		}
 		if order.text != "" && it.over.order.text != order.text {
 			r.Fail(it.over.order.at, "order all by "+order.text, "the windows are ordered by different columns")

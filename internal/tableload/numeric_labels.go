@@ -33,9 +33,9 @@ func (t *Table) BaselinePrediction(label *tidemill.LabelSpec) []float64 {
 	return predict.NewConstantBaseline(label, labels).Means()
 }
 
-// WriteNumbered writes the labelled rows to a CSV file, in order. The column "label" holds the result of Numbers, and
+// WriteNumericLabelCSV writes the labelled rows to a CSV file, in order. The column "label" holds the result of Numbers, and
 // the other columns are named c0, c1 and so on. The columns in t.Counting are left out.
-func (t *Table) WriteNumbered(ctx context.Context, name string, label *tidemill.LabelSpec) error {
+func (t *Table) WriteNumericLabelCSV(ctx context.Context, name string, label *tidemill.LabelSpec) error {
 	f, err := os.Create(name)
 	if err != nil {
 		return err

@@ -106,11 +106,11 @@ func (t *Table) release() {
 	t.sample, t.reordered = nil, nil
 }
 
-// Open reads all files once. Later passes read their parsed rows from a temporary file; see file.Spool.
+// Open reads all files once. Later passes read their parsed rows from a temporary file; see file.ParsedRowSpool.
 // The caller closes the table.
 func Open(ctx context.Context, cfg Config) (*Table, error) {
-	t := &Table{cfg: cfg, labels: autospec.NewLabels(cfg.Label), order: autospec.NewOrder(cfg.Label)}
-	t.cfg.Read.Spool = new(file.Spool)
+	t := &Table{cfg: cfg, labels: autospec.NewLabelCounts(cfg.Label), order: autospec.NewSortDetector(cfg.Label)}
+	t.cfg.Read.Spool = new(file.ParsedRowSpool)
 	if t.cfg.Read.InferRows == 0 {
 		t.cfg.Read.InferRows = inferRows
 	}
@@ -118,7 +118,7 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 	take := func(schema *arrow.Schema, rec arrow.RecordBatch) error {
 		if cfg.Label != "" {
 			if !schema.HasField(cfg.Label) {
-				return t.noColumn(schema, cfg.Label)
+				return t.unknownColumnError(schema, cfg.Label)
 			}
 			t.labels.Add(rec)
 		}
@@ -135,14 +135,14 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 	}
 	err := t.forEachBatch(ctx, nil, take)
 	// later rows need wider types, so read again from the beginning
-	for wider := (*widerError)(nil); errors.As(err, &wider); err = t.forEachBatch(ctx, nil, take) {
+	for wider := (*needsFloatColumnsError)(nil); errors.As(err, &wider); err = t.forEachBatch(ctx, nil, take) {
 		t.release()
 		t.cfg.Read.Types = maps.Clone(t.cfg.Read.Types)
 		if t.cfg.Read.Types == nil {
 			t.cfg.Read.Types = map[string]arrow.DataType{}
 		}
 		maps.Copy(t.cfg.Read.Types, wider.types)
-		t.schema, t.rows, t.labels, t.order, size = nil, 0, autospec.NewLabels(cfg.Label), autospec.NewOrder(cfg.Label), 0
+		t.schema, t.rows, t.labels, t.order, size = nil, 0, autospec.NewLabelCounts(cfg.Label), autospec.NewSortDetector(cfg.Label), 0
 	}
 	if err == nil && t.rows == 0 {
 		err = &tidemill.InputError{Place: tidemill.Place{File: cfg.Files[0]}, What: "there are no rows", Remedy: "give a file with a row for each example"}
@@ -152,7 +152,7 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 			t.Order = t.order.DecideReorder(t.labels, t.labelType())
 		}
 		if cfg.InTime && t.Order.Time == "" {
-			t.Order = cmp.Or(t.order.InTime(), t.Order)
+			t.Order = cmp.Or(t.order.DecideTimeReorder(), t.Order)
 		}
 		if t.Order.By != "" {
 			if t.TooLarge = size > maxShuffled; !t.TooLarge {
@@ -172,10 +172,10 @@ func (t *Table) CheckColumn(name string) error {
 	if t.schema.HasField(name) {
 		return nil
 	}
-	return t.noColumn(t.schema, name)
+	return t.unknownColumnError(t.schema, name)
 }
 
-func (t *Table) noColumn(schema *arrow.Schema, name string) error {
+func (t *Table) unknownColumnError(schema *arrow.Schema, name string) error {
 	var names []string
 	for _, f := range schema.Fields() {
 		names = append(names, f.Name)
@@ -265,7 +265,7 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 		if err != nil {
 			return err
 		}
-		if wider := widerThan(merged, c.Rows.Schema()); wider != nil {
+		if wider := checkNeedsFloatColumns(merged, c.Rows.Schema()); wider != nil {
 			c.Rows.Release()
 			return wider
 		}
@@ -283,12 +283,12 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 	return ctx.Err()
 }
 
-// widerError lists the integer columns that have decimals in later rows.
-type widerError struct{ types map[string]arrow.DataType }
+// needsFloatColumnsError lists the integer columns that have decimals in later rows.
+type needsFloatColumnsError struct{ types map[string]arrow.DataType }
 
-func (e *widerError) Error() string { return "later rows have decimals" }
+func (e *needsFloatColumnsError) Error() string { return "later rows have decimals" }
 
-func widerThan(schema, rec *arrow.Schema) error {
+func checkNeedsFloatColumns(schema, rec *arrow.Schema) error {
 	types := map[string]arrow.DataType{}
 	for _, f := range rec.Fields() {
 		if at := schema.FieldIndices(f.Name); len(at) > 0 && rows.CanWiden(schema.Field(at[0]).Type, f.Type) {
@@ -298,7 +298,7 @@ func widerThan(schema, rec *arrow.Schema) error {
 	if len(types) == 0 {
 		return nil
 	}
-	return &widerError{types}
+	return &needsFloatColumnsError{types}
 }
 
 // labelType returns the label's type, as configured or as inferred from its values.
@@ -377,13 +377,13 @@ func (t *Table) Each(ctx context.Context, from int64, types map[string]arrow.Dat
 // Places returns the index in the files of each row of Each. It is nil if the rows keep their order.
 func (t *Table) Places() []int { return t.places }
 
-// EachAsRead calls f with the rows in the order of the files.
-func (t *Table) EachAsRead(ctx context.Context, f func(rec arrow.RecordBatch) error) error {
+// ForEachInFileOrder calls f with the rows in the order of the files.
+func (t *Table) ForEachInFileOrder(ctx context.Context, f func(rec arrow.RecordBatch) error) error {
 	return t.forEachBatch(ctx, nil, func(_ *arrow.Schema, rec arrow.RecordBatch) error { return f(rec) })
 }
 
-// Example returns an example value of each column, as text. It leaves out columns that have no value in the first rows.
-func (t *Table) Example() map[string]string {
+// ExampleValues returns an example value of each column, as text. It leaves out columns that have no value in the first rows.
+func (t *Table) ExampleValues() map[string]string {
 	out := map[string]string{}
 	for _, rec := range t.sample {
 		for c, f := range rec.Schema().Fields() {

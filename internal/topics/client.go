@@ -105,9 +105,9 @@ func (t remoteTopic) Append(ctx context.Context, partition int, rec arrow.Record
 	return t.append(ctx, partition, rec, key, "")
 }
 
-// AppendWrite implements source.WriteAppender. A node of an earlier release stores the rows without w.
+// AppendWrite implements source.WriteHeaderAppender. A node of an earlier release stores the rows without w.
 func (t remoteTopic) AppendWrite(ctx context.Context, partition int, rec arrow.RecordBatch, key string, w source.Write) (tidemill.Range, error) {
-	write, err := source.EncodeWrite(w, rec.NumRows())
+	write, err := source.EncodeWriteHeader(w, rec.NumRows())
 	if err != nil {
 		return tidemill.Range{}, fmt.Errorf("append to topic %q: %w", t.name, err)
 	}

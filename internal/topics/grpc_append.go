@@ -19,7 +19,7 @@ func (s *grpcService) open(ctx context.Context, name string) (source.Topic, erro
 	return s.stream.Open(ctx, name)
 }
 
-func noArrow(err error) error {
+func invalidArrowStreamError(err error) error {
 	return tidemill.Invalid("the message holds no Arrow IPC stream: %v", "write a schema and record batches", err)
 }
 
@@ -27,7 +27,7 @@ func noArrow(err error) error {
 func (s *grpcService) Create(ctx context.Context, m *topicspb.Shape) (*topicspb.Shaped, error) {
 	schema, err := rows.DecodeSchema(m.GetSchema())
 	if err != nil {
-		return nil, noArrow(err)
+		return nil, invalidArrowStreamError(err)
 	}
 	t, err := s.stream.Create(ctx, m.GetTopic(), int(m.GetPartitions()), schema)
 	if err != nil {
@@ -40,7 +40,7 @@ func (s *grpcService) Create(ctx context.Context, m *topicspb.Shape) (*topicspb.
 func (s *grpcService) Evolve(ctx context.Context, m *topicspb.Shape) (*topicspb.Shaped, error) {
 	schema, err := rows.DecodeSchema(m.GetSchema())
 	if err != nil {
-		return nil, noArrow(err)
+		return nil, invalidArrowStreamError(err)
 	}
 	t, err := s.open(ctx, m.GetTopic())
 	if err != nil {
@@ -54,12 +54,12 @@ func (s *grpcService) Evolve(ctx context.Context, m *topicspb.Shape) (*topicspb.
 func (s *grpcService) Append(ctx context.Context, m *topicspb.Batch) (*topicspb.Appended, error) {
 	r, err := rows.NewStreamReader(bytes.NewReader(m.GetRows()), maxBytes, nil)
 	if err != nil {
-		return nil, noArrow(err)
+		return nil, invalidArrowStreamError(err)
 	}
 	defer r.Close()
 	rec, err := r.Read()
 	if err != nil {
-		return nil, noArrow(err)
+		return nil, invalidArrowStreamError(err)
 	}
 	defer rec.Release()
 	switch more, err := r.Read(); {
@@ -67,14 +67,14 @@ func (s *grpcService) Append(ctx context.Context, m *topicspb.Batch) (*topicspb.
 		more.Release()
 		return nil, tidemill.Invalid("the append has several record batches", "send one, or call Produce")
 	case err != io.EOF: // compare directly, because a wrapped EOF means a truncated batch
-		return nil, noArrow(err)
+		return nil, invalidArrowStreamError(err)
 	}
 	t, err := s.open(ctx, m.GetTopic())
 	if err != nil {
 		return nil, err
 	}
 	defer t.Close()
-	at, err := source.AppendWrite(ctx, t, int(m.GetPartition()), rec, m.GetKey(), source.DecodeWrite(m.GetWrite(), rec.NumRows()))
+	at, err := source.AppendWithWriteHeader(ctx, t, int(m.GetPartition()), rec, m.GetKey(), source.DecodeWriteHeader(m.GetWrite(), rec.NumRows()))
 	return &topicspb.Appended{First: at.First, Next: at.Next}, err
 }
 

@@ -202,7 +202,7 @@ func TestClientSendsWrites(t *testing.T) {
 	through, err := (&Client{clientOf(t, s)}).Create(ctx, "t", 2, rec.Schema())
 	must(t, err)
 	w := source.Write{Time: 7, Of: 9, Index: []int32{0, 3, 8}}
-	_, err = source.AppendWrite(ctx, through, 1, rec, "", w)
+	_, err = source.AppendWithWriteHeader(ctx, through, 1, rec, "", w)
 	must(t, err)
 	top, err := s.Open(ctx, "t")
 	must(t, err)

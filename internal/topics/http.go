@@ -29,18 +29,18 @@ const (
 	streamTimeout       = 30 * time.Second        // timeout for one call to the stream
 )
 
-// Appender appends the rows of HTTP requests to topics. It is safe for concurrent use.
-type Appender struct {
+// HTTPAppender appends the rows of HTTP requests to topics. It is safe for concurrent use.
+type HTTPAppender struct {
 	stream   source.Stream
 	bodies   *rpc.RequestMemory
 	handling chan struct{} // semaphore with one element per request being handled
 	decoding chan struct{} // semaphore with one element per large body being decoded
 }
 
-// NewAppender returns an Appender that counts the memory of its requests in bodies.
-func NewAppender(stream source.Stream, bodies *rpc.RequestMemory) *Appender {
+// NewHTTPAppender returns an HTTPAppender that counts the memory of its requests in bodies.
+func NewHTTPAppender(stream source.Stream, bodies *rpc.RequestMemory) *HTTPAppender {
 	n := runtime.GOMAXPROCS(0)
-	return &Appender{stream: stream, bodies: bodies, handling: make(chan struct{}, appendsPerProcessor*n), decoding: make(chan struct{}, n)}
+	return &HTTPAppender{stream: stream, bodies: bodies, handling: make(chan struct{}, appendsPerProcessor*n), decoding: make(chan struct{}, n)}
 }
 
 // AppendResponse is the response to an append.
@@ -53,14 +53,14 @@ type AppendResponse struct {
 
 // Append adds the rows in the body of r to a topic, and returns when they are durable. The caller has authorized the request, and
 // writes the response.
-func (a *Appender) Append(w http.ResponseWriter, r *http.Request, topic string) (AppendResponse, error) {
+func (a *HTTPAppender) Append(w http.ResponseWriter, r *http.Request, topic string) (AppendResponse, error) {
 	out := AppendResponse{Topic: topic}
 	cfg := produce.Config{Topic: topic, Timeout: streamTimeout, Warn: func(_, what string) { out.Notices = append(out.Notices, what) }}
 	key, err := idempotencyKey(r.Header)
 	if err := cmp.Or(err, source.CheckName("topic", topic), readParameters(r.URL.RawQuery, &cfg)); err != nil {
 		return out, err
 	}
-	held := httpbody.NewAccount(a.bodies)
+	held := httpbody.NewMemoryAccount(a.bodies)
 	defer held.Release()
 	body, err := httpbody.Read(w, r, httpbody.DefaultMax, &held)
 	if err != nil {
@@ -80,15 +80,15 @@ func (a *Appender) Append(w http.ResponseWriter, r *http.Request, topic string) 
 	}
 	req := produce.Request{Body: body, Key: key, Hold: held.Add, MaxBytes: maxDecodedBytes}
 	if len(body) > rpc.SmallBody {
-		req.Decoding = a.waitToDecode
+		req.Decoding = a.acquireDecodeSlot
 	}
 	res, err := produce.Append(r.Context(), a.stream, cfg, req)
 	out.Rows, out.Skipped = res.Rows, res.Skipped
 	return out, err
 }
 
-// waitToDecode lets one large body per processor be decoded at a time.
-func (a *Appender) waitToDecode(ctx context.Context) (done func(), err error) {
+// acquireDecodeSlot lets one large body per processor be decoded at a time.
+func (a *HTTPAppender) acquireDecodeSlot(ctx context.Context) (done func(), err error) {
 	select {
 	case a.decoding <- struct{}{}:
 		return func() { <-a.decoding }, nil

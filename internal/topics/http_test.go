@@ -20,7 +20,7 @@ import (
 )
 
 // post sends a body to topic t. header holds alternating names and values.
-func post(a *Appender, query, body string, header ...string) (AppendResponse, error) {
+func post(a *HTTPAppender, query, body string, header ...string) (AppendResponse, error) {
 	r := httptest.NewRequest(http.MethodPost, "/?"+query, strings.NewReader(body))
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Add(header[i], header[i+1])
@@ -53,7 +53,7 @@ func TestFormatsOfABody(t *testing.T) {
 		{"", "city\tx\tat\nKöln\t1.5\t2026-04-03\n", []string{contentType, "text/tab-separated-values"}},
 	} {
 		s := mem.New(mem.Config{})
-		res, err := post(NewAppender(s, rpc.NewBodies(1<<20)), c.query, c.body, c.header...)
+		res, err := post(NewHTTPAppender(s, rpc.NewRequestMemory(1<<20)), c.query, c.body, c.header...)
 		if err != nil || res.Rows != 1 || len(res.Notices) != 3 {
 			t.Fatalf("%q: %+v, %v", c.body, res, err)
 		}
@@ -68,9 +68,9 @@ func TestFormatsOfABody(t *testing.T) {
 }
 
 func TestRefusedBodies(t *testing.T) {
-	s, bodies := mem.New(mem.Config{}), rpc.NewBodies(1<<20)
+	s, bodies := mem.New(mem.Config{}), rpc.NewRequestMemory(1<<20)
 	defer s.Close()
-	a := NewAppender(s, bodies)
+	a := NewHTTPAppender(s, bodies)
 	const row = `{"a":1}`
 	for _, c := range []struct {
 		query, body, says string

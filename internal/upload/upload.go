@@ -165,7 +165,7 @@ func (d *Receiver) checkExported(ctx context.Context, whole []byte, _, file stri
 // deleteUnusedGraphs deletes unused graph files. It runs after each upload, because only uploads add files. After a failure, the
 // next upload tries again.
 func (d *Receiver) deleteUnusedGraphs(ctx context.Context) {
-	n, err := snapshot.CollectGraphs(ctx, d.cfg.Bucket, d.inUse, func(ctx context.Context) (map[string]bool, error) { return registry.GraphsInUse(ctx, d.cfg.Bucket) }, d.cfg.Member, time.Now())
+	n, err := snapshot.DeleteUnusedGraphs(ctx, d.cfg.Bucket, d.graphsInUse, func(ctx context.Context) (map[string]bool, error) { return registry.GraphsInUse(ctx, d.cfg.Bucket) }, d.cfg.Member, time.Now())
 	if err != nil && ctx.Err() == nil {
 		d.cfg.Logger.Warn("unused graph files could not be removed", "err", err)
 	} else if n > 0 {
@@ -173,8 +173,8 @@ func (d *Receiver) deleteUnusedGraphs(ctx context.Context) {
 	}
 }
 
-// inUse returns the graphs that jobs refer to, and the recent ones that a job may be about to use.
-func (d *Receiver) inUse(ctx context.Context) (map[string]bool, error) {
+// graphsInUse returns the graphs that jobs refer to, and the recent ones that a job may be about to use.
+func (d *Receiver) graphsInUse(ctx context.Context) (map[string]bool, error) {
 	d.mu.Lock()
 	recent := slices.Clone(d.recent)
 	d.mu.Unlock()

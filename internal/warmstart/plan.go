@@ -16,16 +16,16 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// Values of Item.Action.
+// Values of PlanItem.Action.
 const (
 	Carried     = "carried"
 	Initialised = "initialised" // the item starts with initial values, as in a new job
 	Dropped     = "dropped"
-	Refused     = "refused" // the specs are incompatible; Item.Why gives the reason and a remedy
+	Refused     = "refused" // the specs are incompatible; PlanItem.Why gives the reason and a remedy
 )
 
-// Item describes how a warm start treats one part of the job's state.
-type Item struct {
+// PlanItem describes how a warm start treats one part of the job's state.
+type PlanItem struct {
 	What   string `json:"what"` // name of the part, such as "feature price", "tensor dense" or "sparse optimizer"
 	Action string `json:"action"`
 	// Trained is set if the action discards learned state.
@@ -33,7 +33,7 @@ type Item struct {
 	Why     string `json:"why,omitempty"`
 }
 
-func (i Item) String() string {
+func (i PlanItem) String() string {
 	action := i.Action
 	if action == Carried {
 		action = "carried over"
@@ -54,8 +54,8 @@ type Source struct {
 	Retired []snapshot.RetiredFeature
 }
 
-// Target describes the new job.
-type Target struct {
+// TargetJob describes the new job.
+type TargetJob struct {
 	Model    *model.Model
 	Topic    string
 	Identity string
@@ -71,7 +71,7 @@ type Target struct {
 // Plan describes how each part of the snapshot is treated. It depends only on the arguments of New.
 type Plan struct {
 	// Items is sorted by action: refused, dropped, initialised, carried.
-	Items []Item `json:"items"`
+	Items []PlanItem `json:"items"`
 
 	from, to     *model.Model
 	topic        string
@@ -79,7 +79,7 @@ type Plan struct {
 	sameStream   bool
 	begin        tidemill.Cut
 	tables       []int // index of the new table for each old table; -1 if it is dropped
-	tensors      []tensorMove
+	tensors      []tensorValueSource
 	keepSparse   []bool // whether optimizer state is kept, indexed by old table
 	keepDense    bool
 	same         map[string]bool // features whose learned transform state is kept
@@ -91,14 +91,14 @@ type Plan struct {
 	windowPlan
 }
 
-// tensorMove describes where a new tensor's values come from.
-type tensorMove struct {
+// tensorValueSource describes where a new tensor's values come from.
+type tensorValueSource struct {
 	from int   // index of the old tensor; -1 to use initial values
 	rows []int // old row for each new row, or -1 for initial values; nil if the tensor is copied unchanged
 }
 
 // New compares the snapshot with the new job and returns the plan for the warm start.
-func New(from Source, to Target) *Plan {
+func New(from Source, to TargetJob) *Plan {
 	p := &Plan{from: from.Model, to: to.Model, topic: to.Topic, identity: to.Identity, same: map[string]bool{}, places: map[int][]int{}}
 	p.planStartPosition(from, to)
 	p.checkSameLabel()
@@ -111,7 +111,7 @@ func New(from Source, to Target) *Plan {
 	p.planAveragedWeights()
 	p.planMetrics()
 	order := map[string]int{Refused: 0, Dropped: 1, Initialised: 2, Carried: 3}
-	slices.SortStableFunc(p.Items, func(a, b Item) int { return order[a.Action] - order[b.Action] })
+	slices.SortStableFunc(p.Items, func(a, b PlanItem) int { return order[a.Action] - order[b.Action] })
 	return p
 }
 
@@ -125,8 +125,8 @@ func (p *Plan) SameStream() bool { return p.sameStream }
 func (p *Plan) RetiredFeatures() []snapshot.RetiredFeature { return slices.Clone(p.retired) }
 
 // ItemsWithAction returns the items that have the given action.
-func (p *Plan) ItemsWithAction(action string) []Item {
-	var out []Item
+func (p *Plan) ItemsWithAction(action string) []PlanItem {
+	var out []PlanItem
 	for _, i := range p.Items {
 		if i.Action == action {
 			out = append(out, i)
@@ -136,7 +136,7 @@ func (p *Plan) ItemsWithAction(action string) []Item {
 }
 
 // Losses returns the items that the user must confirm: discarded learned state, and rows that will never be trained on.
-func (p *Plan) Losses() []Item { return p.ItemsWithAction(Dropped) }
+func (p *Plan) Losses() []PlanItem { return p.ItemsWithAction(Dropped) }
 
 // Err returns an error that wraps tidemill.ErrInvalid and lists the refused items, or nil if there are none.
 func (p *Plan) Err() error {
@@ -151,16 +151,16 @@ func (p *Plan) Err() error {
 }
 
 func (p *Plan) add(action, what, why string, args ...any) {
-	p.Items = append(p.Items, Item{What: what, Action: action, Why: fmt.Sprintf(why, args...)})
+	p.Items = append(p.Items, PlanItem{What: what, Action: action, Why: fmt.Sprintf(why, args...)})
 }
 
 // addDiscardedItem adds an item to the plan that tells the user that some learned state is discarded.
 func (p *Plan) addDiscardedItem(what, why string, args ...any) {
-	p.Items = append(p.Items, Item{What: what, Action: Dropped, Trained: true, Why: fmt.Sprintf(why, args...)})
+	p.Items = append(p.Items, PlanItem{What: what, Action: Dropped, Trained: true, Why: fmt.Sprintf(why, args...)})
 }
 
 // planStartPosition decides where the new job begins to read.
-func (p *Plan) planStartPosition(from Source, to Target) {
+func (p *Plan) planStartPosition(from Source, to TargetJob) {
 	const what = "position"
 	p.sameStream = from.Topic == to.Topic && from.Identity == to.Identity
 	if !p.sameStream {
@@ -245,7 +245,7 @@ func (p *Plan) checkSameLabel() {
 		p.add(Carried, what, "it now accepts values that were bad rows before")
 	case classOf(a.Label) != classOf(b.Label):
 		p.add(Refused, what, "other values are positive; %s", remedy)
-	case classes.Extends(b.Label.Classes, a.Label.Classes):
+	case classes.ExtendsClassList(b.Label.Classes, a.Label.Classes):
 		p.addClasses()
 	case !slices.Equal(a.Label.Classes, b.Label.Classes):
 		p.add(Refused, what, "its classes were %v and are %v; list the old classes first, in their order, or train from the start", a.Label.Classes, b.Label.Classes)
@@ -314,7 +314,7 @@ func (p *Plan) compareFeatures(was, now []feature.Meaning, retired []snapshot.Re
 				p.add(Initialised, what, "the snapshot lacks it")
 				continue
 			}
-			if d := feature.RetiredSense(f.Name, retired[k].Means).DescribeDifference(*f); d != "" {
+			if d := feature.MeaningFromEarlierSpec(f.Name, retired[k].Means).DescribeDifference(*f); d != "" {
 				p.add(Refused, what, "an earlier spec had a feature of this name, whose rows are still in the tables: %s; %s", d, rename)
 				continue
 			}

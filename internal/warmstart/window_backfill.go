@@ -11,7 +11,7 @@ import (
 
 // windowPlan is the part of a Plan that covers windowed aggregates. Aggregates with the same key and time bucket form a
 // group, whose state is stored in pages (package windowed). The pages of a group that both jobs have are carried over.
-// Other groups are backfilled from the rows before the snapshot, which the caller reads (see Backfill and AddPages).
+// Other groups are backfilled from the rows before the snapshot, which the caller reads (see WindowsToBackfill and AddBackfilledPages).
 type windowPlan struct {
 	dropPages bool           // whether all of the snapshot's state for windowed aggregates is dropped
 	backfill  *windowed.Plan // plan of the aggregates that must be backfilled; nil if there are none
@@ -19,7 +19,7 @@ type windowPlan struct {
 }
 
 // planWindows decides which windowed aggregates are carried over and which are backfilled.
-func (p *Plan) planWindows(from Source, to Target) {
+func (p *Plan) planWindows(from Source, to TargetJob) {
 	if p.dropPages = !p.sameStream || p.to.Memory == nil; p.dropPages {
 		return // on a different stream, the job fills its aggregates by starting one window earlier
 	}
@@ -49,13 +49,13 @@ func (p *Plan) planWindows(from Source, to Target) {
 	p.add(Initialised, "windowed aggregates "+strings.Join(names, ", "), "computed from the rows of the last %s before the snapshot", p.backfill.LookbackText())
 }
 
-// Backfill returns the plan of the windowed aggregates that the snapshot lacks, or nil if it has them all. The caller
-// computes their pages from the rows before the new job's starting cut, and passes them to AddPages.
-func (p *Plan) Backfill() *windowed.Plan { return p.backfill }
+// WindowsToBackfill returns the plan of the windowed aggregates that the snapshot lacks, or nil if it has them all. The caller
+// computes their pages from the rows before the new job's starting cut, and passes them to AddBackfilledPages.
+func (p *Plan) WindowsToBackfill() *windowed.Plan { return p.backfill }
 
-// AddPages supplies the backfilled state of the windowed aggregates for one partition of the new job. Plan.Write
+// AddBackfilledPages supplies the backfilled state of the windowed aggregates for one partition of the new job. Plan.Write
 // includes it in the snapshot.
-func (p *Plan) AddPages(partition int, pages *windowed.Pages) {
+func (p *Plan) AddBackfilledPages(partition int, pages *windowed.Pages) {
 	if p.pages == nil {
 		p.pages = map[int]*windowed.Pages{}
 	}

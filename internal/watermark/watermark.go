@@ -35,8 +35,8 @@ func (r *Unconfirmed) Add(newest, t int64, outOfOrder time.Duration) int64 {
 	return newest
 }
 
-// Newest returns the newest of the given times by the rule of Add, or 0 if there is none.
-func Newest(times []int64, outOfOrder time.Duration) (newest int64) {
+// NewestPlausibleTime returns the newest of the given times by the rule of Add, or 0 if there is none.
+func NewestPlausibleTime(times []int64, outOfOrder time.Duration) (newest int64) {
 	var r Unconfirmed
 	for _, t := range times {
 		newest = r.Add(newest, t, outOfOrder)

@@ -21,7 +21,7 @@ func TestOneWrongTime(t *testing.T) {
 			got   int64
 		)
 		for batch := range slices.Chunk(times, size) {
-			got = trial.Add(got, Newest(batch, 0), 0)
+			got = trial.Add(got, NewestPlausibleTime(batch, 0), 0)
 		}
 		if got != want {
 			t.Fatalf("the newest time is %d, want %d", got, want)
@@ -30,10 +30,10 @@ func TestOneWrongTime(t *testing.T) {
 }
 
 func TestOldRowsKeepAConfirmedTime(t *testing.T) {
-	if got := Newest([]int64{2e12, 2e12 - 1, 1e12, 1e12, 1e12, 1e12}, 0); got != 2e12 {
+	if got := NewestPlausibleTime([]int64{2e12, 2e12 - 1, 1e12, 1e12, 1e12, 1e12}, 0); got != 2e12 {
 		t.Errorf("after history: %d", got)
 	}
-	if got := Newest([]int64{2e12, 2e12 - 3e6, 2e12 - 3e6}, time.Hour); got != 2e12 {
+	if got := NewestPlausibleTime([]int64{2e12, 2e12 - 3e6, 2e12 - 3e6}, time.Hour); got != 2e12 {
 		t.Errorf("after rows that are allowed to be late: %d", got)
 	}
 }

@@ -34,9 +34,9 @@ func columnsWithDedup(s *tidemill.Spec) []tidemill.MemorySpec {
 	return slices.Concat([]tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: id, By: []string{id}, Within: s.Dedup.Within}}, Columns(s))
 }
 
-// IDColumns returns the columns by which the plan finds duplicates and updates. If rows lack such a column, none of them
+// DedupAndUpdateColumns returns the columns by which the plan finds duplicates and updates. If rows lack such a column, none of them
 // is a duplicate or an update.
-func (p *Plan) IDColumns() (names []string) {
+func (p *Plan) DedupAndUpdateColumns() (names []string) {
 	for i := range p.groups {
 		if g := &p.groups[i]; !g.hasAggregates() {
 			names = append(names, g.by...)
@@ -48,9 +48,9 @@ func (p *Plan) IDColumns() (names []string) {
 // hasAggregates reports whether the group computes aggregates for the model, and does not only recognize ids.
 func (g *aggregateGroup) hasAggregates() bool { return !g.ids && g.wait == 0 }
 
-// CompileIDs returns the plan by which a pipe finds repeats: it counts the values of the column d.Column within each
+// CompileDedupPlan returns the plan by which a pipe finds repeats: it counts the values of the column d.Column within each
 // group of the further key columns. It counts all rows, whatever the condition of s.
-func CompileIDs(s tidemill.Spec, d tidemill.DedupSpec, schema *arrow.Schema, further ...string) (*Plan, error) {
+func CompileDedupPlan(s tidemill.Spec, d tidemill.DedupSpec, schema *arrow.Schema, further ...string) (*Plan, error) {
 	s.Where, s.Series = "", tidemill.SeriesSpec{}
 	s.Columns = []tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: d.Column, By: append([]string{d.Column}, further...), Within: d.Within}}
 	return Compile(&s, schema, nil)
@@ -65,8 +65,8 @@ func (p *Plan) HasAggregates() bool {
 	return p != nil && slices.ContainsFunc(p.groups, func(g aggregateGroup) bool { return g.hasAggregates() })
 }
 
-// ReadsEvents reports whether the plan has aggregates that are not over the label. p may be nil.
-func (p *Plan) ReadsEvents() bool {
+// HasNonLabelAggregates reports whether the plan has aggregates that are not over the label. p may be nil.
+func (p *Plan) HasNonLabelAggregates() bool {
 	return p != nil && slices.ContainsFunc(p.groups, func(g aggregateGroup) bool { return g.hasAggregates() && !g.label })
 }
 
@@ -75,8 +75,8 @@ func (r *groupInput) isDuplicateOrUpdate(i int) bool {
 	return r.copies != nil && r.copies.valid[i] && r.copies.whole[i] > 1 || r.omitted != nil && r.omitted[i]
 }
 
-// setNoIDs fills in the dedup group for n rows that lack the id column, treating their ids as null.
-func (r *groupInput) setNoIDs(n int) {
+// setNullIDs fills in the dedup group for n rows that lack the id column, treating their ids as null.
+func (r *groupInput) setNullIDs(n int) {
 	r.keys, r.values = make([]uint64, n), [][]float64{slices.Repeat([]float64{missingValue}, n)}
 }
 

@@ -17,9 +17,9 @@
 // and absolute time, so no page is ever shifted or reset. A page consists of words, which are 32-bit floats. Rows are
 // added in log order.
 //
-// Windows over the label hold only labels that have arrived (labels.go), and may be measured in rows instead of time
-// (label_ring.go). Histories, and the lag, first and last of a text column, store values with their times instead of tiles
+// Windows over the label hold only labels that have arrived (label_aggregates.go), and may be measured in rows instead of time
+// (last_labels_ring.go). Histories, and the lag, first and last of a text column, store values with their times instead of tiles
 // (history.go). A job with dedup counts only the first row of each id (dedup.go). In a job with updates.id, a
-// later record of a row gets the aggregates of its first record (updates.go). The lanes of a job share its pages
+// later record of a row gets the aggregates of its first record (row_updates.go). The lanes of a job share its pages
 // (earlier_lanes.go).
 package windowed

@@ -16,8 +16,8 @@ import (
 // earlierLaneRows holds the rows of a round that precede a lane's own.
 type earlierLaneRows struct {
 	batchState
-	needs []earlierRowNeed   // indexed by row
-	hits  [][]earlierRowPage // the rows that belong to a pulled page, by group, in log order
+	needs []earlierRowNeed     // indexed by row
+	hits  [][]earlierRowTarget // the rows that belong to a pulled page, by group, in log order
 }
 
 // earlierRowNeed is what a lane has to compute for an earlier row. Each value includes those before it.
@@ -31,24 +31,24 @@ const (
 	needsAggregates
 )
 
-// earlierRowPage names an earlier row, and the index in PageRequest.IDs of the page that it is added to.
-type earlierRowPage struct{ row, place int32 }
+// earlierRowTarget names an earlier row, and the index in PageRequest.IDs of the page that it is added to.
+type earlierRowTarget struct{ row, place int32 }
 
 // SourceColumns returns the topic's columns that determine what a row adds to the pages.
 func (p *Plan) SourceColumns() []string {
-	names := slices.Concat(p.IDColumns(), p.LabelColumns(), p.counted.columns(), p.trained.columns())
-	for _, f := range slices.Concat(p.Needs(), p.TimeFields()) {
+	names := slices.Concat(p.DedupAndUpdateColumns(), p.LabelWindowInputColumns(), p.counted.columns(), p.trained.columns())
+	for _, f := range slices.Concat(p.Needs(), p.TimeSourceColumns()) {
 		names = append(names, f.Name)
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
 }
 
-// listEarlier finds those of the round's earlier rows that change a page in a.IDs, and adds to a.IDs the pages that
+// listPagesForEarlierRows finds those of the round's earlier rows that change a page in a.IDs, and adds to a.IDs the pages that
 // are needed to decide how.
-func (p *Plan) listEarlier(a *PageRequest, rows arrow.RecordBatch) error {
+func (p *Plan) listPagesForEarlierRows(a *PageRequest, rows arrow.RecordBatch) error {
 	e := &a.earlier
-	rows = feature.DropRows(rows, p.Ignored(rows))
+	rows = feature.DropRows(rows, p.ExcludedOrBadRows(rows))
 	defer rows.Release()
 	e.WholeSums = a.WholeSums
 	if err := p.extractInputs(&e.batchState, rows); err != nil {
@@ -56,8 +56,8 @@ func (p *Plan) listEarlier(a *PageRequest, rows arrow.RecordBatch) error {
 	}
 	e.needs, e.hits = resize(e.needs, len(e.times)), resize(e.hits, len(p.groups))
 	clear(e.needs)
-	if p.hasUpdates() {
-		for _, h := range p.listHits(a, len(p.groups)-1) {
+	if p.hasFirstRecordGroup() {
+		for _, h := range p.findEarlierRowsOnPages(a, len(p.groups)-1) {
 			if !e.records.anonymous[h.row] {
 				e.needs[h.row] = needsAggregates
 			}
@@ -67,30 +67,30 @@ func (p *Plan) listEarlier(a *PageRequest, rows arrow.RecordBatch) error {
 		if !p.groups[k].hasAggregates() {
 			continue
 		}
-		if p.hasUpdates() {
-			p.listNeeded(a, k, needsAggregates)
+		if p.hasFirstRecordGroup() {
+			p.listPagesByNeed(a, k, needsAggregates)
 		}
-		for _, h := range p.listHits(a, k) {
+		for _, h := range p.findEarlierRowsOnPages(a, k) {
 			e.needs[h.row] = max(e.needs[h.row], needsIDs)
 		}
 	}
 	for k := range p.groups {
 		if !p.groups[k].hasAggregates() {
-			p.listNeeded(a, k, needsIDs)
-			p.listHits(a, k)
+			p.listPagesByNeed(a, k, needsIDs)
+			p.findEarlierRowsOnPages(a, k)
 		}
 	}
 	return nil
 }
 
-// listNeeded adds to a.IDs the pages of group k for the earlier rows that have at least the given need.
-func (p *Plan) listNeeded(a *PageRequest, k int, least earlierRowNeed) {
+// listPagesByNeed adds to a.IDs the pages of group k for the earlier rows that have at least the given need.
+func (p *Plan) listPagesByNeed(a *PageRequest, k int, least earlierRowNeed) {
 	e, ids, mix := &a.earlier, &a.IDs[p.groups[k].table], partitionSalt(a.partition)
 	for i, ms := range e.times {
 		if e.needs[i] < least {
 			continue
 		}
-		key, x := e.groups[k].keys[i], p.pagesAt(&e.batchState, k, ms)
+		key, x := e.groups[k].keys[i], p.pageSpanAtTime(&e.batchState, k, ms)
 		a.sets[k].findOrAdd(ids, pageID(key, x.own)^mix)
 		for j := range x.count() {
 			a.sets[k].findOrAdd(ids, pageID(key, x.page(j))^mix)
@@ -98,27 +98,27 @@ func (p *Plan) listNeeded(a *PageRequest, k int, least earlierRowNeed) {
 	}
 }
 
-// listHits records and returns the earlier rows whose page of group k is in a.IDs.
-func (p *Plan) listHits(a *PageRequest, k int) []earlierRowPage {
+// findEarlierRowsOnPages records and returns the earlier rows whose page of group k is in a.IDs.
+func (p *Plan) findEarlierRowsOnPages(a *PageRequest, k int) []earlierRowTarget {
 	e, ids, mix := &a.earlier, a.IDs[p.groups[k].table], partitionSalt(a.partition)
 	hits, keys := e.hits[k][:0], e.groups[k].keys
 	for i, ms := range e.times {
-		if place, ok := a.sets[k].find(ids, pageID(keys[i], p.pagesAt(&e.batchState, k, ms).own)^mix); ok {
-			hits = append(hits, earlierRowPage{int32(i), place})
+		if place, ok := a.sets[k].find(ids, pageID(keys[i], p.pageSpanAtTime(&e.batchState, k, ms).own)^mix); ok {
+			hits = append(hits, earlierRowTarget{int32(i), place})
 		}
 	}
 	e.hits[k] = hits
 	return hits
 }
 
-// pagesAt returns the pages of group k that a row at time ms reads and is added to.
-func (p *Plan) pagesAt(m *batchState, k int, ms int64) labelSpan {
+// pageSpanAtTime returns the pages of group k that a row at time ms reads and is added to.
+func (p *Plan) pageSpanAtTime(m *batchState, k int, ms int64) labelPageSpan {
 	g := &p.groups[k]
-	if g.readsFirst() {
-		return p.labelSpan(m, k, ms)
+	if g.readsBeforeAdding() {
+		return p.labelPageSpan(m, k, ms)
 	}
 	x := m.pageRangeAt(k, g, ms)
-	return labelSpan{own: x.last, slot: x.tile - x.last*pageTiles, first: x.first, last: x.last + x.later, tile: x.tile}
+	return labelPageSpan{own: x.last, slot: x.tile - x.last*pageTiles, first: x.first, last: x.last + x.later, tile: x.tile}
 }
 
 // remapPageIndexes updates the indexes of pages after a.IDs has been sorted. a.moved holds the new index for each old one.
@@ -128,21 +128,21 @@ func (e *earlierLaneRows) remapPageIndexes(p *Plan, a *PageRequest) {
 		for i := range e.hits[k] {
 			e.hits[k][i].place = moved[e.hits[k][i].place]
 		}
-		if g.ids || p.hasUpdates() { // addHits looks up further pages of these groups
+		if g.ids || p.hasFirstRecordGroup() { // addEarlierRowsToGroup looks up further pages of these groups
 			a.sets[k].remapIndexes(moved)
 		}
 	}
 }
 
-// addEarlier adds the round's earlier rows to the pulled pages.
-func (p *Plan) addEarlier(a *PageRequest, pages [][]float32) {
+// addEarlierRowsToPages adds the round's earlier rows to the pulled pages.
+func (p *Plan) addEarlierRowsToPages(a *PageRequest, pages [][]float32) {
 	e := &a.earlier
 	var records [][]float32 // the page of each row's updates.id, if it was pulled
-	if p.hasUpdates() {
+	if p.hasFirstRecordGroup() {
 		records = p.classifyEarlier(a, pages[p.groups[len(p.groups)-1].table])
 	}
-	for k := range p.windowGroups() {
-		p.addHits(a, k, pages[p.groups[k].table])
+	for k := range p.windowGroupCount() {
+		p.addEarlierRowsToGroup(a, k, pages[p.groups[k].table])
 	}
 	if records != nil {
 		p.reuseFirstAggregates(&e.batchState, func(i int) []float32 {
@@ -160,14 +160,14 @@ func (p *Plan) classifyEarlier(a *PageRequest, all []float32) [][]float32 {
 	g, pages := &p.groups[k], make([][]float32, len(e.times))
 	for _, h := range e.hits[k] {
 		pages[h.row] = a.writablePage(all, p.tables[g.table].Dim, h.place, e.times[h.row]+g.horizon)
-		e.records.classify(int(h.row), pages[h.row])
+		e.records.classifyFirstOrUpdate(int(h.row), pages[h.row])
 	}
 	return pages
 }
 
-// addHits adds the earlier rows to the pulled pages of group k. It computes the group's columns only for the rows that
+// addEarlierRowsToGroup adds the earlier rows to the pulled pages of group k. It computes the group's columns only for the rows that
 // need them.
-func (p *Plan) addHits(a *PageRequest, k int, all []float32) {
+func (p *Plan) addEarlierRowsToGroup(a *PageRequest, k int, all []float32) {
 	e, g := &a.earlier, &p.groups[k]
 	m, r, dim := &e.batchState, &e.groups[k], p.tables[g.table].Dim
 	least := needsAggregates
@@ -176,33 +176,33 @@ func (p *Plan) addHits(a *PageRequest, k int, all []float32) {
 	}
 	for _, h := range e.hits[k] {
 		i := int(h.row)
-		x := p.pagesAt(m, k, e.times[i])
+		x := p.pageSpanAtTime(m, k, e.times[i])
 		own := a.writablePage(all, dim, h.place, g.pageExpiry(x.own))
 		if e.needs[i] >= least {
 			r.pages = p.pulledPages(r.pages[:0], a, k, r.keys[i], x, all)
 			pages := r.pages
-			if !g.readsFirst() {
+			if !g.readsBeforeAdding() {
 				p.processRow(m, k, i, pages, x.first, x.tile)
 				continue
 			}
-			e.skipHistory(g, i)
-			p.readLabels(m, k, i, x, pages, p.delayRows())
+			e.padWithEmptyHistories(g, i)
+			p.computeLabelWindows(m, k, i, x, pages, p.labelDelayRows())
 		}
 		switch {
 		case own == nil:
-		case g.readsFirst():
+		case g.readsBeforeAdding():
 			g.addLabel(own, x, r, i, e.times[i])
 		default:
 			g.add(own, int(x.slot), r, i)
 		}
 	}
-	if p.hasUpdates() {
-		e.skipHistory(g, len(e.times))
+	if p.hasFirstRecordGroup() {
+		e.padWithEmptyHistories(g, len(e.times))
 	}
 }
 
-// skipHistory gives the earlier rows before row i that have no history of group g yet an empty one.
-func (e *earlierLaneRows) skipHistory(g *aggregateGroup, i int) {
+// padWithEmptyHistories gives the earlier rows before row i that have no history of group g yet an empty one.
+func (e *earlierLaneRows) padWithEmptyHistories(g *aggregateGroup, i int) {
 	if g.history == nil {
 		return
 	}
@@ -212,7 +212,7 @@ func (e *earlierLaneRows) skipHistory(g *aggregateGroup, i int) {
 }
 
 // pulledPages appends the pages that span x lists for a key in group k to dst, with nil for those that were never written.
-func (p *Plan) pulledPages(dst [][]float32, a *PageRequest, k int, key uint64, x labelSpan, all []float32) [][]float32 {
+func (p *Plan) pulledPages(dst [][]float32, a *PageRequest, k int, key uint64, x labelPageSpan, all []float32) [][]float32 {
 	t := p.groups[k].table
 	dim, mix := p.tables[t].Dim, partitionSalt(a.partition)
 	for j := range x.count() {

@@ -21,7 +21,7 @@ import (
 // counted returns the rows of a log that a plan's windows read.
 func counted(p *windowed.Plan, log []payment) arrow.RecordBatch {
 	all := record(log)
-	return feature.DropRows(all, p.Ignored(all))
+	return feature.DropRows(all, p.ExcludedOrBadRows(all))
 }
 
 // round processes one round as the given number of lanes do. All pull before any pushes, and a lane gets only the

@@ -60,10 +60,10 @@ func isText(t arrow.DataType) bool { return t != nil && feature.IsText(t) }
 func historyType(s *tidemill.Spec, m *tidemill.MemorySpec, x tidemill.Measure, schema *arrow.Schema) arrow.DataType {
 	switch keeps[x.Kind] {
 	case keepRecent:
-		return arrow.ListOf(valueType(argumentType(x.Of, s.Stream.Topic, schema)))
+		return arrow.ListOf(historyValueType(argumentType(x.Of, s.Stream.Topic, schema)))
 	case keepLag, keepFirst, keepLast:
-		if of := argumentType(x.Of, s.Stream.Topic, schema); isText(of) && !ofLabel(s, m) {
-			return valueType(of)
+		if of := argumentType(x.Of, s.Stream.Topic, schema); isText(of) && !aggregatesLabelItself(s, m) {
+			return historyValueType(of)
 		}
 	}
 	return nil
@@ -88,7 +88,7 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 	}
 	if label {
 		h.age, h.of.nulls = p.labels.age, false
-		if hidesTies(p.spec) {
+		if excludesTiedTimes(p.spec) {
 			h.age, h.ties = 1, 1
 		}
 		if h.of.keep == keepLast { // the current row's value is not known
@@ -111,7 +111,7 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 	if h.of.keep == keepFirst {
 		h.slots = int(pageTiles * tiles)
 	}
-	p.columns = append(p.columns, column{name: m.Name, kind: kindKept, group: len(p.groups)})
+	p.columns = append(p.columns, aggregateColumn{name: m.Name, kind: kindKept, group: len(p.groups)})
 	p.groups = append(p.groups, aggregateGroup{by: m.By, tile: tiles * h.tile, label: label, history: h})
 	return nil
 }
@@ -132,11 +132,11 @@ func (h *historyLayout) timeRange(ms int64) (from, to int64) {
 }
 
 // pageRangeAt returns the pages that a row at time ms reads and writes in the history's group.
-func (h *historyLayout) pageRangeAt(g *aggregateGroup, ms int64) labelSpan {
+func (h *historyLayout) pageRangeAt(g *aggregateGroup, ms int64) labelPageSpan {
 	period := pageTiles * g.tile
 	from, to := h.timeRange(ms)
 	own := floorDiv(ms, period)
-	return labelSpan{own: own, slot: ms - own*period, first: floorDiv(from, period), last: floorDiv(to, period)}
+	return labelPageSpan{own: own, slot: ms - own*period, first: floorDiv(from, period), last: floorDiv(to, period)}
 }
 
 // slot returns slot k of a page.
@@ -196,7 +196,7 @@ func (h *historyLayout) slotToEvict(page []float32, ms int64) int {
 func (h *historyLayout) computeRowValue(g *aggregateGroup, to *historyBuilder, pages [][]float32, first, ms int64, v *historyValues, i int) bool {
 	own := !g.label && (h.of.keep == keepLast || h.of.keep == keepFirst) && (h.of.nulls || !v.null[i])
 	if own && h.of.keep == keepLast {
-		return to.addOwn(v, i)
+		return to.appendOwnRowText(v, i)
 	}
 	from, newest := h.timeRange(ms)
 	var found []float32
@@ -228,7 +228,7 @@ scan:
 	case h.of.keep == keepRecent:
 		return n > 0
 	case found == nil:
-		return own && to.addOwn(v, i)
+		return own && to.appendOwnRowText(v, i)
 	case found[0] == nullText:
 		return false
 	}
@@ -236,8 +236,8 @@ scan:
 	return true
 }
 
-// prepareHistory reads the values that rows add to history group k. labels holds the rows' labels if the plan reads them.
-func (p *Plan) prepareHistory(m *batchState, k int, rows arrow.RecordBatch, labels []float64) error {
+// readHistoryInputs reads the values that rows add to history group k. labels holds the rows' labels if the plan reads them.
+func (p *Plan) readHistoryInputs(m *batchState, k int, rows arrow.RecordBatch, labels []float64) error {
 	g, r := &p.groups[k], &m.groups[k]
 	if !g.label {
 		labels = nil
@@ -246,20 +246,20 @@ func (p *Plan) prepareHistory(m *batchState, k int, rows arrow.RecordBatch, labe
 		r.history.setNull(len(m.times)) // these rows add no values, so they may lack the value columns
 		return nil
 	}
-	return r.readHistory(g.history, rows, m.times, labels)
+	return r.readHistoryValues(g.history, rows, m.times, labels)
 }
 
-// readHistory computes the column of history group k for row i. Call it for the rows in order.
-func (p *Plan) readHistory(m *batchState, k, i int, x labelSpan, pages [][]float32) {
+// computeHistoryColumn computes the column of history group k for row i. Call it for the rows in order.
+func (p *Plan) computeHistoryColumn(m *batchState, k, i int, x labelPageSpan, pages [][]float32) {
 	g := &p.groups[k]
 	to := &m.outputs[g.columns[0]]
 	to.valid[i] = g.history.computeRowValue(g, &to.list, pages, x.first, m.times[i], &m.groups[k].history, i)
 	to.list.endRow()
 }
 
-// repeatHistory copies the previous row's history to row i of a request, if both rows have the same key and time. It
+// reusePreviousRowHistory copies the previous row's history to row i of a request, if both rows have the same key and time. It
 // reports whether it did.
-func (p *Plan) repeatHistory(m *batchState, k, i int) bool {
+func (p *Plan) reusePreviousRowHistory(m *batchState, k, i int) bool {
 	g, keys := &p.groups[k], m.groups[k].keys
 	if i == 0 || g.history == nil || !g.history.of.keep.excludesCurrentRow() || keys[i] != keys[i-1] || m.times[i] != m.times[i-1] {
 		return false
@@ -270,8 +270,8 @@ func (p *Plan) repeatHistory(m *batchState, k, i int) bool {
 	return true
 }
 
-// checkSize returns an error if the histories of a batch are too large for Arrow's 32-bit offsets.
-func (p *Plan) checkSize(m *batchState) error {
+// checkHistorySize returns an error if the histories of a batch are too large for Arrow's 32-bit offsets.
+func (p *Plan) checkHistorySize(m *batchState) error {
 	for i := range m.outputs {
 		if l := &m.outputs[i].list; max(len(l.text), len(l.bits)) > math.MaxInt32 {
 			return tidemill.Invalid("column %q has more than 2 GiB in one batch of rows", "use a smaller n, or smaller batches", p.columns[i].name)

@@ -196,7 +196,7 @@ func TestHistoryTypes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		made, err := p.Columns(p.PagesUpTo(10), rows)
+		made, err := p.Columns(p.PagesWithLimit(10), rows)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -206,14 +206,14 @@ func TestHistoryTypes(t *testing.T) {
 	}
 }
 
-// CheckTexts rejects a text that is too long. Without that check, the text is counted and treated as null.
+// CheckTextLengths rejects a text that is too long. Without that check, the text is counted and treated as null.
 func TestLongTexts(t *testing.T) {
 	s := job(tidemill.MemorySpec{Name: "h", Recent: "card", N: 5, Within: time.Hour, MaxBytes: 4})
 	p, log := compile(t, s), []payment{{card: "four"}, {card: "fiver", shop: 1}, {}}
-	if err := p.CheckTexts(record(log)); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "up to 4 bytes, and card has one of 5") {
+	if err := p.CheckTextLengths(record(log)); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "up to 4 bytes, and card has one of 5") {
 		t.Error(err)
 	}
-	pages := p.PagesUpTo(10)
+	pages := p.PagesWithLimit(10)
 	table, err := p.Batch(pages, record(log))
 	if err != nil {
 		t.Fatal(err)
@@ -222,7 +222,7 @@ func TestLongTexts(t *testing.T) {
 		t.Errorf("%v, and %d long texts", got, pages.Long)
 	}
 	s.Where = "shop = 0"
-	if err := compile(t, s).CheckTexts(record(log)); err != nil {
+	if err := compile(t, s).CheckTextLengths(record(log)); err != nil {
 		t.Errorf("a row that the job excludes: %v", err)
 	}
 }
@@ -267,11 +267,11 @@ func BenchmarkHistory(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
-				rows, request, pages, looker := record(log), record(slices.Repeat(log[4095:], 500)), p.PagesUpTo(1024), windowed.QueryBuffers{}
+				rows, request, pages, looker := record(log), record(slices.Repeat(log[4095:], 500)), p.PagesWithLimit(1024), windowed.QueryBuffers{}
 				_, err = p.Batch(pages, rows)
 				for b.Loop() && err == nil {
 					if name == "log" {
-						_, err = p.Batch(p.PagesUpTo(128), rows)
+						_, err = p.Batch(p.PagesWithLimit(128), rows)
 					} else {
 						_, err = p.QueryAggregates(&looker, []*windowed.Pages{pages}, request, 0)
 					}

@@ -22,8 +22,8 @@ const nullText = -1
 // textWords returns the number of words needed for a text of the given length in bytes.
 func textWords(bytes int) int { return 1 + (bytes+2)/3 }
 
-// valueType returns the type that values of type t have in a history. t may be nil.
-func valueType(t arrow.DataType) arrow.DataType {
+// historyValueType returns the type that values of type t have in a history. t may be nil.
+func historyValueType(t arrow.DataType) arrow.DataType {
 	switch {
 	case t == nil:
 	case isText(t) && feature.UTF8(t):
@@ -53,8 +53,8 @@ func (v *historyValues) setNull(n int) {
 	}
 }
 
-// readHistory reads the values of history h. labels is nil unless h is over the label; rows without a label then have no value.
-func (r *groupInput) readHistory(h *historyLayout, rows arrow.RecordBatch, times []int64, labels []float64) error {
+// readHistoryValues reads the values of history h. labels is nil unless h is over the label; rows without a label then have no value.
+func (r *groupInput) readHistoryValues(h *historyLayout, rows arrow.RecordBatch, times []int64, labels []float64) error {
 	v := &r.history
 	r.reader.computing = resize(r.reader.computing, 1)
 	col, err := r.reader.inputColumn(0, &h.of, rows)
@@ -94,14 +94,14 @@ func (r *groupInput) readHistory(h *historyLayout, rows arrow.RecordBatch, times
 	return nil
 }
 
-// KeepsText reports whether a column of the plan keeps text, whose length is limited.
-func (p *Plan) KeepsText() bool {
+// StoresTextValues reports whether a column of the plan keeps text, whose length is limited.
+func (p *Plan) StoresTextValues() bool {
 	return slices.ContainsFunc(p.groups, func(g aggregateGroup) bool { return g.history != nil && g.history.bytes > 0 })
 }
 
-// CheckTexts returns an error if one of the job's rows has a text that is too long for the column that keeps it.
-func (p *Plan) CheckTexts(rows arrow.RecordBatch) error {
-	excluded := p.Excluded(rows)
+// CheckTextLengths returns an error if one of the job's rows has a text that is too long for the column that keeps it.
+func (p *Plan) CheckTextLengths(rows arrow.RecordBatch) error {
+	excluded := p.RowsExcludedByCondition(rows)
 	for k := range p.groups {
 		h := p.groups[k].history
 		if h == nil || h.bytes == 0 {
@@ -137,7 +137,7 @@ func (p *Plan) CheckTexts(rows arrow.RecordBatch) error {
 // put writes the value of row i into the words of a slot.
 func (v *historyValues) put(w []float32, i int) {
 	if v.texts == nil {
-		putKept(w, v.bits[i], false)
+		writeKeptValue(w, v.bits[i], false)
 		return
 	}
 	if v.null[i] {
@@ -192,8 +192,8 @@ func (l *historyBuilder) add(w []float32, text bool) {
 	l.text, l.ends = l.text[:end], append(l.ends, int32(end))
 }
 
-// addOwn appends the text of row i unless it is null, and reports whether it did.
-func (l *historyBuilder) addOwn(v *historyValues, i int) bool {
+// appendOwnRowText appends the text of row i unless it is null, and reports whether it did.
+func (l *historyBuilder) appendOwnRowText(v *historyValues, i int) bool {
 	if !v.null[i] {
 		l.text = append(l.text, v.texts[i]...)
 		l.ends = append(l.ends, int32(len(l.text)))

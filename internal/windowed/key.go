@@ -62,8 +62,8 @@ func (g *aggregateGroup) compileKeys(s *tidemill.Spec, schema *arrow.Schema) (er
 	return nil
 }
 
-// keyMeanings returns the canonical text of each computed part of a group's key.
-func (p *Plan) keyMeanings(g *aggregateGroup) (texts []string) {
+// canonicalKeyExpressions returns the canonical text of each computed part of a group's key.
+func (p *Plan) canonicalKeyExpressions(g *aggregateGroup) (texts []string) {
 	for k, name := range g.by {
 		if g.computed[k] != nil {
 			texts = append(texts, keyExpression(p.spec, name, nil).CanonicalForm())
@@ -135,21 +135,21 @@ func (r *inputReader) keyColumn(g *aggregateGroup, k int, rows arrow.RecordBatch
 	return r.normalizeMissing(col), nil
 }
 
-// A SeriesReader reads which series each row belongs to. It is not safe for concurrent use.
-type SeriesReader struct {
+// A SeriesKeyReader reads which series each row belongs to. It is not safe for concurrent use.
+type SeriesKeyReader struct {
 	key    aggregateGroup
 	reader inputReader
-	clock  *feature.Clock // nil if the job has no time column
-	zone   *zone.Clock
+	clock  *feature.EventTimeReader // nil if the job has no time column
+	zone   *zone.Converter
 }
 
-// NewSeriesReader returns a reader of the job's series.by. For a job without series, it reads the key that all windows
+// NewSeriesKeyReader returns a reader of the job's series.by. For a job without series, it reads the key that all windows
 // over the label share. It returns nil if there is no such key.
-func NewSeriesReader(s *tidemill.Spec, schema *arrow.Schema) (*SeriesReader, error) {
+func NewSeriesKeyReader(s *tidemill.Spec, schema *arrow.Schema) (*SeriesKeyReader, error) {
 	by := s.Series.By
 	for i := range s.Columns {
 		m := &s.Columns[i]
-		if s.Series.On() || m.Expr != "" || !ofLabel(s, m) {
+		if s.Series.On() || m.Expr != "" || !aggregatesLabelItself(s, m) {
 			continue
 		}
 		if len(m.By) == 0 || by != nil && !slices.Equal(by, m.By) {
@@ -166,9 +166,9 @@ func NewSeriesReader(s *tidemill.Spec, schema *arrow.Schema) (*SeriesReader, err
 			return nil, missingColumnError(name)
 		}
 	}
-	r := &SeriesReader{key: aggregateGroup{by: by}, reader: inputReader{rules: s.Rules}}
+	r := &SeriesKeyReader{key: aggregateGroup{by: by}, reader: inputReader{rules: s.Rules}}
 	if feature.ExtendSchema(s, schema).HasField(s.Time.Column) {
-		r.clock = feature.NewClock(s, schema)
+		r.clock = feature.NewEventTimeReader(s, schema)
 	}
 	r.zone, _ = zone.New(s.Time.Zone) // submit has checked the zone
 	return r, r.key.compileKeys(s, schema)
@@ -176,7 +176,7 @@ func NewSeriesReader(s *tidemill.Spec, schema *arrow.Schema) (*SeriesReader, err
 
 // Read returns a hash of each row's key, and its local time as Unix milliseconds of a clock in UTC. The times are empty
 // if the rows have none. The keys are valid until the next call.
-func (r *SeriesReader) Read(rows arrow.RecordBatch) (keys []uint64, local []int64, err error) {
+func (r *SeriesKeyReader) Read(rows arrow.RecordBatch) (keys []uint64, local []int64, err error) {
 	if r.clock != nil {
 		local = r.clock.Times(nil, rows)
 	}
@@ -188,7 +188,7 @@ func (r *SeriesReader) Read(rows arrow.RecordBatch) (keys []uint64, local []int6
 }
 
 // Name returns the key of row i as text.
-func (r *SeriesReader) Name(rows arrow.RecordBatch, i int) string {
+func (r *SeriesKeyReader) Name(rows arrow.RecordBatch, i int) string {
 	return strings.ReplaceAll(r.reader.describeKey(&r.key, rows, i), `"`, "")
 }
 
@@ -231,7 +231,7 @@ func (c *checker) keyType(path, name string) arrow.DataType {
 	for _, column := range KeyColumns(c.s, []string{name}, c.schema) {
 		switch {
 		case name == c.s.Label.Column:
-		case edition.LabelSources.In(c.s.Rules) && determinesLabel(c.s, column):
+		case edition.LabelSources.In(c.s.Rules) && isSoleLabelSource(c.s, column):
 			c.add(path, leak, "the label is computed from column %q, which is not known when predicting", column)
 			return nil
 		case n != nil && strings.EqualFold(column, c.s.Label.Column):

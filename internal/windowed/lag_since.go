@@ -20,9 +20,9 @@ func latestRowsOfTile(page []float32, tile int) []float32 {
 	return page[pageTiles+latestRows*latestRow*tile:][:latestRows*latestRow]
 }
 
-// latestUpTo returns the index of the newest of the n stored rows that is not later than ms, or n if there is none.
+// indexOfLatestRowUpTo returns the index of the newest of the n stored rows that is not later than ms, or n if there is none.
 // Among rows with equal times, the last to arrive is the newest.
-func latestUpTo(held []float32, n int, ms int64) (at int) {
+func indexOfLatestRowUpTo(held []float32, n int, ms int64) (at int) {
 	for ; at < n; at++ {
 		if w := held[at*latestRow:]; int64(w[3])|int64(w[4])<<wordBits <= ms&timeMask {
 			break
@@ -31,21 +31,21 @@ func latestUpTo(held []float32, n int, ms int64) (at int) {
 	return at
 }
 
-// putLatest adds a row to a tile.
-func putLatest(page []float32, tile int, bits uint64, null bool, ms int64) {
+// addToLatestRows adds a row to a tile.
+func addToLatestRows(page []float32, tile int, bits uint64, null bool, ms int64) {
 	held, n := latestRowsOfTile(page, tile), int(page[tile])
-	if at := latestUpTo(held, min(n, latestRows), ms); at < latestRows {
+	if at := indexOfLatestRowUpTo(held, min(n, latestRows), ms); at < latestRows {
 		w := held[at*latestRow:]
 		copy(w[latestRow:], w)
-		putKept(w, bits, null)
+		writeKeptValue(w, bits, null)
 		w[3], w[4] = float32(ms&(nullWord-1)), float32(ms&timeMask>>wordBits)
 	}
 	page[tile] = float32(min(n+1, latestRows+1))
 }
 
-// readLatest implements readWindow for an ordered measure: it returns the newest row that is not later than ms. The
+// latestRowUpTo implements readWindow for an ordered measure: it returns the newest row that is not later than ms. The
 // result is empty if the row's own tile holds only later rows and has dropped earlier ones.
-func (m *pageSection) readLatest(w *window, pages [][]float32, first, tile, ms int64) keptResult {
+func (m *pageSection) latestRowUpTo(w *window, pages [][]float32, first, tile, ms int64) keptResult {
 	for p := len(pages) - 1; p >= 0; p-- {
 		if pages[p] == nil {
 			continue
@@ -57,7 +57,7 @@ func (m *pageSection) readLatest(w *window, pages [][]float32, first, tile, ms i
 			if number*pageTiles+int64(t) == tile {
 				upTo = ms
 			}
-			if at := latestUpTo(held, min(n, latestRows), upTo); at < min(n, latestRows) {
+			if at := indexOfLatestRowUpTo(held, min(n, latestRows), upTo); at < min(n, latestRows) {
 				bits, null := readKeptValue(held[at*latestRow:])
 				return keptResult{bits: bits, null: null, has: true}
 			}

@@ -25,7 +25,7 @@ const (
 // Pages holds the aggregate state of one log. It is not safe for concurrent use.
 type Pages struct {
 	batchState
-	tables []table // page storage, one entry per table of the plan
+	tables []pageTable // page storage, one entry per table of the plan
 	clock  medianClock
 
 	labelled labelledTiles // the newest labels of the plan's horizon group
@@ -45,17 +45,17 @@ func Limit(s *tidemill.Spec) int {
 
 // NewPages returns the empty state before a log's first row, with the job's limit. When a table is full, its expired pages
 // are evicted.
-func (p *Plan) NewPages() *Pages { return p.PagesUpTo(Limit(p.spec)) }
+func (p *Plan) NewPages() *Pages { return p.PagesWithLimit(Limit(p.spec)) }
 
-// PagesUpTo is like Pages, but with another limit. The aggregates may then differ from the job's.
-func (p *Plan) PagesUpTo(most int) *Pages {
+// PagesWithLimit is like Pages, but with another limit. The aggregates may then differ from the job's.
+func (p *Plan) PagesWithLimit(most int) *Pages {
 	m := &Pages{series: slices.IndexFunc(p.tables, func(t Table) bool { return t.Name == seriesTable })}
 	for i := range p.tables {
 		limit := most
 		if p.tables[i].Lasts == ringLasts {
 			limit = maxRings
 		}
-		m.tables = append(m.tables, table{words: p.tables[i].Dim, limit: limit, horizon: p.tables[i].Lasts * hour, index: map[uint64]uint32{}, swept: minTime})
+		m.tables = append(m.tables, pageTable{words: p.tables[i].Dim, limit: limit, horizon: p.tables[i].Lasts * hour, index: map[uint64]uint32{}, swept: minTime})
 	}
 	return m
 }
@@ -81,8 +81,8 @@ func (c *medianClock) now() int64 {
 	return recent[len(recent)/2]
 }
 
-// table stores pages of one size.
-type table struct {
+// pageTable stores pages of one size.
+type pageTable struct {
 	words  int
 	limit  int
 	index  map[uint64]uint32 // slot of each page, keyed by page id
@@ -100,20 +100,20 @@ const chunkPages = 1024
 func pageID(key uint64, number int64) uint64 { return tidemill.Mix(key + uint64(number)) }
 
 // find returns a page, or nil.
-func (t *table) find(id uint64) []float32 {
+func (t *pageTable) find(id uint64) []float32 {
 	if at, ok := t.index[id]; ok {
 		return t.page(at)
 	}
 	return nil
 }
 
-func (t *table) page(at uint32) []float32 {
+func (t *pageTable) page(at uint32) []float32 {
 	lo := int(at%chunkPages) * t.words
 	return t.chunks[at/chunkPages][lo : lo+t.words : lo+t.words]
 }
 
 // findOrCreate returns the page with the given id, creating it if needed. It returns nil if the table is full.
-func (t *table) findOrCreate(id uint64, until int64, c *medianClock) []float32 {
+func (t *pageTable) findOrCreate(id uint64, until int64, c *medianClock) []float32 {
 	if p := t.find(id); p != nil {
 		return p
 	}
@@ -137,7 +137,7 @@ func (t *table) findOrCreate(id uint64, until int64, c *medianClock) []float32 {
 
 // evictExpired evicts expired pages, and reports whether the table now has space. It depends only on the rows seen, so a
 // replay evicts at the same row.
-func (t *table) evictExpired(c *medianClock) bool {
+func (t *pageTable) evictExpired(c *medianClock) bool {
 	if c.rows == 0 || c.rows < t.next {
 		return false
 	}
@@ -151,7 +151,7 @@ func (t *table) evictExpired(c *medianClock) bool {
 	return len(t.index) < t.limit
 }
 
-func (t *table) dropPagesIf(old func(until int64) bool) {
+func (t *pageTable) dropPagesIf(old func(until int64) bool) {
 	for id, at := range t.index {
 		if old(t.until[at]) {
 			delete(t.index, id)
@@ -166,9 +166,9 @@ const high = 1 << 24
 // readSum reads a sum from its two words.
 func readSum(w []float32) float64 { return float64(w[0])*high + float64(w[1]) }
 
-// setSum stores a sum in two words. Integers below 2⁴⁸ are exact. Any other number keeps 48 significant bits, whatever
+// storeSumInWords stores a sum in two words. Integers below 2⁴⁸ are exact. Any other number keeps 48 significant bits, whatever
 // its magnitude.
-func setSum(w []float32, s float64) {
+func storeSumInWords(w []float32, s float64) {
 	if i := int64(s); float64(i) == s && -maxExact < i && i < maxExact {
 		w[0], w[1] = float32(i>>24), float32(i&(high-1))
 		return

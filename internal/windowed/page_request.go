@@ -64,7 +64,7 @@ func (p *Plan) ListNeededPages(a *PageRequest, partition int, rows arrow.RecordB
 		g, keys := &p.groups[k], a.groups[k].keys
 		a.sets[k].reset(len(a.times))
 		for i, ms := range a.times {
-			a.last = append(a.last, a.sets[k].findOrAdd(&a.IDs[g.table], pageID(keys[i], p.pagesAt(&a.batchState, k, ms).own)^mix))
+			a.last = append(a.last, a.sets[k].findOrAdd(&a.IDs[g.table], pageID(keys[i], p.pageSpanAtTime(&a.batchState, k, ms).own)^mix))
 		}
 	}
 	for t := range a.own {
@@ -72,7 +72,7 @@ func (p *Plan) ListNeededPages(a *PageRequest, partition int, rows arrow.RecordB
 	}
 	for k := range p.groups {
 		a.begin[k] = len(a.before)
-		if p.groups[k].readsFirst() {
+		if p.groups[k].readsBeforeAdding() {
 			p.listLabelPages(a, k, mix)
 		} else {
 			p.listOlderPages(a, k, mix)
@@ -81,7 +81,7 @@ func (p *Plan) ListNeededPages(a *PageRequest, partition int, rows arrow.RecordB
 	a.begin[len(p.groups)] = len(a.before)
 	a.hasEarlier = a.Earlier != nil
 	if a.hasEarlier {
-		if err := p.listEarlier(a, a.Earlier); err != nil {
+		if err := p.listPagesForEarlierRows(a, a.Earlier); err != nil {
 			return err
 		}
 	}

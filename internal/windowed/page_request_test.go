@@ -108,7 +108,7 @@ func oneFunction(t *testing.T, rules int) {
 	for _, most := range []int{1, 7, 64, 1000} {
 		s, at := newFakeServer(p), []int{0, 0}
 		var asked [2]windowed.PageRequest
-		asked[0].Cores, asked[1].Cores = engine.NewCores(3), engine.NewCores(3)
+		asked[0].Cores, asked[1].Cores = engine.NewCoreBudget(3), engine.NewCoreBudget(3)
 		for at[0] < len(logs[0]) || at[1] < len(logs[1]) {
 			k := r.IntN(2)
 			if n := min(most, len(logs[k])-at[k]); n > 0 {
@@ -143,7 +143,7 @@ func oneFunction(t *testing.T, rules int) {
 	var l windowed.QueryBuffers
 	for i := cut; i < len(logs[0]); i++ {
 		row := record(logs[0][i : i+1])
-		looked, err := p.QueryAggregates(&l, []*windowed.Pages{pages, p.PagesUpTo(10)}, row, 0)
+		looked, err := p.QueryAggregates(&l, []*windowed.Pages{pages, p.PagesWithLimit(10)}, row, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -172,11 +172,11 @@ func TestLookBrought(t *testing.T) {
 	p := compile(t, job(columns[0], columns[2]))
 	row := record([]payment{{card: "a", ms: 1, cents: 5}})
 	var l windowed.QueryBuffers
-	out, err := p.QueryAggregates(&l, []*windowed.Pages{p.PagesUpTo(10)}, row, 0)
+	out, err := p.QueryAggregates(&l, []*windowed.Pages{p.PagesWithLimit(10)}, row, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := p.QueryAggregates(&l, []*windowed.Pages{p.PagesUpTo(10)}, out, 0)
+	again, err := p.QueryAggregates(&l, []*windowed.Pages{p.PagesWithLimit(10)}, out, 0)
 	if err != nil || !again.Schema().Equal(out.Schema()) {
 		t.Errorf("%v, %v", again, err)
 	}

@@ -55,7 +55,7 @@ func (m *Pages) Restore(table int, id uint64, row []float32) {
 			copy(page, row)
 		}
 		if table == m.series {
-			m.labelled.restore(row)
+			m.labelled.addFromSeriesPage(row)
 		}
 	}
 }

@@ -19,17 +19,17 @@ import (
 // Plan is a job's windowed aggregates, compiled against a topic's schema. It is immutable and safe for concurrent use.
 type Plan struct {
 	spec    *tidemill.Spec
-	schema  *arrow.Schema  // the topic's schema, followed by the aggregate columns
-	base    int            // number of leading fields in schema that belong to the topic
-	time    *feature.Clock // reads the event times; nil if no window is in event time
-	labels  *labelReader   // reads the labels; nil if no window is over the label
-	slack   time.Duration  // how late a row may arrive (time.max_out_of_order)
-	counts  string         // describes which rows are counted and by which time column, for comparing plans
-	counted *condition     // selects the rows that windows read
-	trained *condition     // selects the rows that the job trains on; it differs from counted only with updates.id
-	series  *series.Layout // nil if the job has no series
-	horizon int            // index of the group that decides whether a row is beyond the label delay (label_horizon.go); -1 if there is none
-	columns []column
+	schema  *arrow.Schema            // the topic's schema, followed by the aggregate columns
+	base    int                      // number of leading fields in schema that belong to the topic
+	time    *feature.EventTimeReader // reads the event times; nil if no window is in event time
+	labels  *labelReader             // reads the labels; nil if no window is over the label
+	slack   time.Duration            // how late a row may arrive (time.max_out_of_order)
+	counts  string                   // describes which rows are counted and by which time column, for comparing plans
+	counted *condition               // selects the rows that windows read
+	trained *condition               // selects the rows that the job trains on; it differs from counted only with updates.id
+	series  *series.ForecastLayout   // nil if the job has no series
+	horizon int                      // index of the group that decides whether a row is beyond the label delay (stale_rows.go); -1 if there is none
+	columns []aggregateColumn
 	groups  []aggregateGroup
 	tables  []Table
 }
@@ -43,8 +43,8 @@ const (
 	kindKept // a stored value, such as a minimum; measure.keep selects the value
 )
 
-// column is one aggregate column of a plan.
-type column struct {
+// aggregateColumn is one aggregate column of a plan.
+type aggregateColumn struct {
 	name     string
 	kind     aggregateKind
 	group    int
@@ -85,13 +85,13 @@ type aggregateGroup struct {
 	ring     int            // number of ring slots if the windows are in rows, in which case there are no tiles
 	history  *historyLayout // layout of a history group; nil for other groups
 	ties     int            // offset of the words that hide rows with equal times (tied_times.go); 0 if there are none
-	series   bool           // whether the group holds the labels of the job's series (series.go)
-	skipped  int64          // number of periods before the row at which a seasonal group's windows end (season.go); 0 for other groups
-	wait     int64          // how long a first record is remembered, in milliseconds (updates.go); 0 for other groups
+	series   bool           // whether the group holds the labels of the job's series (series_forecasts.go)
+	skipped  int64          // number of periods before the row at which a seasonal group's windows end (seasonal_aggregates.go); 0 for other groups
+	wait     int64          // how long a first record is remembered, in milliseconds (row_updates.go); 0 for other groups
 }
 
-// readsFirst reports whether a row reads the group's pages before it is added to one. labels.go has the steps for such groups.
-func (g *aggregateGroup) readsFirst() bool {
+// readsBeforeAdding reports whether a row reads the group's pages before it is added to one. label_aggregates.go has the steps for such groups.
+func (g *aggregateGroup) readsBeforeAdding() bool {
 	return g.label || g.history != nil || g.wait > 0 || g.seasonal()
 }
 
@@ -126,14 +126,14 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 	}
 	p := &Plan{spec: s, schema: ExtendSchema(s, schema), base: schema.NumFields(), slack: s.Time.MaxOutOfOrder, series: series.LayoutOf(s)}
 	if NeedsEventTime(s) {
-		p.time = feature.NewClock(s, schema)
+		p.time = feature.NewEventTimeReader(s, schema)
 	}
 	if KeepsKeyState(s) {
 		p.counts = fmt.Sprintf("%q %q %q %q %v", s.Time.Column, feature.Expressions(s)[s.Time.Column], s.Time.Zone, s.Where, s.Dedup)
 	}
 	p.trained = newCondition(s, s.Where, schema)
 	p.counted = p.trained
-	if HasUpdates(s) {
+	if CountsFirstRecordOnly(s) {
 		p.counted = newCondition(s, s.Updates.Where, schema)
 	}
 	found, columns := indexByDescription{}, columnsWithDedup(s)
@@ -161,19 +161,19 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 		if err := p.groups[i].compileKeys(s, schema); err != nil {
 			return nil, err
 		}
-		p.layOut(&p.groups[i])
+		p.layOutGroupPage(&p.groups[i])
 	}
-	if HasUpdates(s) && p.HasAggregates() {
-		p.addUpdates()
+	if CountsFirstRecordOnly(s) && p.HasAggregates() {
+		p.addFirstRecordGroup()
 	}
 	p.assignTables()
-	p.horizon = p.horizonGroup()
+	p.horizon = p.staleCheckGroupIndex()
 	return p, nil
 }
 
 // NeedsEventTime reports whether the windows of s need the rows' event time.
 func NeedsEventTime(s *tidemill.Spec) bool {
-	return anyNeedsEventTime(columnsWithDedup(s)) || s.Remembers() && hidesTies(s) || HasUpdates(s)
+	return anyNeedsEventTime(columnsWithDedup(s)) || s.Remembers() && excludesTiedTimes(s) || CountsFirstRecordOnly(s)
 }
 
 func anyNeedsEventTime(columns []tidemill.MemorySpec) bool {
@@ -232,7 +232,7 @@ func (p *Plan) Tables() []Table { return p.tables }
 
 // add adds an aggregate column to the plan, creating its group and measure if needed.
 func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, found indexByDescription) error {
-	c := column{name: m.Name}
+	c := aggregateColumn{name: m.Name}
 	x := m.Measures()[0]
 	of, keeps := x.Of, keeps[x.Kind]
 	switch {
@@ -243,10 +243,10 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 	case x.Kind == tidemill.MeasureMean:
 		c.kind = kindMean
 	}
-	label := OverLabel(p.spec, m)
+	label := DependsOnLabel(p.spec, m)
 	if label && p.labels == nil {
 		var err error
-		if p.labels, err = newLabels(p.spec, schema); err != nil {
+		if p.labels, err = newLabelReader(p.spec, schema); err != nil {
 			return err
 		}
 	}
@@ -272,12 +272,12 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 	}
 	skipped := int64(0)
 	if m.Period > 0 {
-		tile, skipped = m.Period, periodsSkipped(p.spec, m)
+		tile, skipped = m.Period, seasonalLagPeriods(p.spec, m)
 	}
 	c.tiles = int64(m.Within/tile) - skipped
 	var computed *expr.Program
 	x.Known = x.Known || label // skip rows without a label
-	itself := ofLabel(p.spec, m)
+	itself := aggregatesLabelItself(p.spec, m)
 	switch n := ParseArgument(of, topic, schema); {
 	case itself:
 	case n != nil:
@@ -306,15 +306,15 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 	return nil
 }
 
-// layOut assigns the group's measures their offsets in a page, and computes the group's seed. The seed is a hash of all
+// layOutGroupPage assigns the group's measures their offsets in a page, and computes the group's seed. The seed is a hash of all
 // settings that determine the meaning of a page.
-func (p *Plan) layOut(g *aggregateGroup) {
+func (p *Plan) layOutGroupPage(g *aggregateGroup) {
 	what := fmt.Appendf(nil, "%q %d", g.by, g.tile)
 	if g.ids {
 		what = append(what, " ids"...)
 	}
 	if g.computed != nil {
-		what = fmt.Appendf(what, " computed %q", p.keyMeanings(g))
+		what = fmt.Appendf(what, " computed %q", p.canonicalKeyExpressions(g))
 	}
 	if g.series || g.seasonal() {
 		what = fmt.Appendf(what, " local %q %v", p.spec.Time.Zone, g.series)
@@ -331,7 +331,7 @@ func (p *Plan) layOut(g *aggregateGroup) {
 	}
 	for i := range g.measures {
 		m := &g.measures[i]
-		m.at, m.ordered = g.words, m.keep.excludesCurrentRow() && !g.readsFirst() && edition.OrderedLag.In(p.spec.Rules)
+		m.at, m.ordered = g.words, m.keep.excludesCurrentRow() && !g.readsBeforeAdding() && edition.OrderedLag.In(p.spec.Rules)
 		g.words += pageTiles
 		if m.summed {
 			g.words += 2 * pageTiles
@@ -348,8 +348,8 @@ func (p *Plan) layOut(g *aggregateGroup) {
 	if g.series {
 		g.words += pageNumberWords
 	}
-	if g.label && g.history == nil && !g.seasonal() && hidesTies(p.spec) {
-		g.layOutTies()
+	if g.label && g.history == nil && !g.seasonal() && excludesTiedTimes(p.spec) {
+		g.layOutTiedTimeWords()
 		what = append(what, " ties"...)
 	}
 	g.seed = xxh3.Hash(what)
@@ -390,13 +390,13 @@ func (p *Plan) lookbackMillis(g *aggregateGroup) int64 {
 // LookbackText returns how far the plan looks back, as text such as "7d" or "50 rows".
 func (p *Plan) LookbackText() string {
 	if p.MaxLookback() == 0 {
-		return fmt.Sprintf("%d rows", p.RowsBack())
+		return fmt.Sprintf("%d rows", p.LookbackRows())
 	}
 	return Span(p.MaxLookback())
 }
 
 // EventTimeReader returns the reader of the rows' event times, or nil if the plan needs none.
-func (p *Plan) EventTimeReader() *feature.Clock { return p.time }
+func (p *Plan) EventTimeReader() *feature.EventTimeReader { return p.time }
 
 // NeedsEventTime reports whether the plan needs the rows' event time. It does not if all windows are in rows.
 func (p *Plan) NeedsEventTime() bool { return p.time != nil }
@@ -416,7 +416,7 @@ func (p *Plan) Check(rows arrow.RecordBatch) []feature.BadRow {
 		return nil
 	}
 	var bad []feature.BadRow
-	for i, t := range p.Times(nil, rows) {
+	for i, t := range p.EventTimesMillis(nil, rows) {
 		if t == feature.NoTime {
 			bad = append(bad, feature.BadRow{Row: i, Column: p.time.Column(), Reason: "its time is missing or invalid", Cause: tidemill.BadTime})
 		}
@@ -424,8 +424,8 @@ func (p *Plan) Check(rows arrow.RecordBatch) []feature.BadRow {
 	return bad
 }
 
-// Times returns each row's time in Unix milliseconds, or feature.NoTime for a row without a time.
-func (p *Plan) Times(dst []int64, rows arrow.RecordBatch) []int64 {
+// EventTimesMillis returns each row's time in Unix milliseconds, or feature.NoTime for a row without a time.
+func (p *Plan) EventTimesMillis(dst []int64, rows arrow.RecordBatch) []int64 {
 	if p.time == nil {
 		return dst[:0]
 	}

@@ -28,7 +28,7 @@ type QueryBuffers struct {
 // the columns that RequestColumns returns, and is not changed. The caller releases the result.
 func (p *Plan) QueryAggregates(l *QueryBuffers, of []*Pages, rows arrow.RecordBatch, now int64) (arrow.RecordBatch, error) {
 	n := int(rows.NumRows())
-	if l.times = p.Times(l.times, rows); len(l.times) != n {
+	if l.times = p.EventTimesMillis(l.times, rows); len(l.times) != n {
 		l.times = slices.Repeat([]int64{now}, n)
 	}
 	for i, ms := range l.times {
@@ -42,14 +42,14 @@ func (p *Plan) QueryAggregates(l *QueryBuffers, of []*Pages, rows arrow.RecordBa
 	}
 	var pages [maxPages][]float32
 	for i, ms := range l.times {
-		for k := range p.windowGroups() {
+		for k := range p.windowGroupCount() {
 			g := &p.groups[k]
 			if g.ids { // a request is never a duplicate
 				l.outputs[0].valid[i] = false
 				continue
 			}
-			if g.readsFirst() {
-				p.lookupLabel(l, of, k, i)
+			if g.readsBeforeAdding() {
+				p.queryLabelWindows(l, of, k, i)
 				continue
 			}
 			x := l.pageRangeAt(k, g, ms)
@@ -71,13 +71,13 @@ func (p *Plan) QueryAggregates(l *QueryBuffers, of []*Pages, rows arrow.RecordBa
 				if !any && (added || h < len(of)-1) {
 					continue
 				}
-				g.readKept(some, pages[:last-first+1], first, tile, ms, true)
+				g.evalKeptValueWindows(some, pages[:last-first+1], first, tile, ms, true)
 				if !added { // add the row once, to the first partition that has its key
 					copy(l.own, pages[last-first])
 					g.add(l.own, int(tile-last*pageTiles), &l.groups[k], i)
 					pages[last-first], added = l.own, true
 				}
-				g.readKept(some, pages[:last-first+1], first, tile, ms, false)
+				g.evalKeptValueWindows(some, pages[:last-first+1], first, tile, ms, false)
 				for w := range g.windows {
 					if m := &g.measures[g.windows[w].measure]; m.keep != keepNone {
 						l.kepts[w].merge(m, some[w])
@@ -89,7 +89,7 @@ func (p *Plan) QueryAggregates(l *QueryBuffers, of []*Pages, rows arrow.RecordBa
 			p.fillOutputRow(&l.batchState, g, i)
 		}
 	}
-	if err := p.checkSize(&l.batchState); err != nil {
+	if err := p.checkHistorySize(&l.batchState); err != nil {
 		return nil, err
 	}
 	fields, all := slices.Clone(rows.Schema().Fields()), slices.Clone(rows.Columns())
@@ -146,8 +146,8 @@ func (m *pageSection) columns() []string {
 	return []string{m.column}
 }
 
-// TimeFields returns the topic's columns from which the rows' times are derived.
-func (p *Plan) TimeFields() []arrow.Field {
+// TimeSourceColumns returns the topic's columns from which the rows' times are derived.
+func (p *Plan) TimeSourceColumns() []arrow.Field {
 	if p.time == nil {
 		return nil
 	}

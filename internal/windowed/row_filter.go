@@ -22,7 +22,7 @@ func newCondition(s *tidemill.Spec, where string, schema *arrow.Schema) *conditi
 	if compiled == nil {
 		return nil
 	}
-	return &condition{compiled.Inputs(), sync.Pool{New: func() any { return compiled.NewMaker() }}}
+	return &condition{compiled.Inputs(), sync.Pool{New: func() any { return compiled.NewEvaluator() }}}
 }
 
 // columns returns the topic's columns that the condition reads.
@@ -46,19 +46,21 @@ func (c *condition) excluded(rows arrow.RecordBatch) (bad []feature.BadRow) {
 
 // RowCondition returns the condition that selects the rows which a job's windows read.
 func RowCondition(s *tidemill.Spec) string {
-	if HasUpdates(s) {
+	if CountsFirstRecordOnly(s) {
 		return s.Updates.Where
 	}
 	return s.Where
 }
 
-// Excluded returns the rows that windows do not read because of a condition, in ascending order. As in SQL, WHERE
+// RowsExcludedByCondition returns the rows that windows do not read because of a condition, in ascending order. As in SQL, WHERE
 // applies before window functions.
-func (p *Plan) Excluded(rows arrow.RecordBatch) []feature.BadRow { return p.counted.excluded(rows) }
+func (p *Plan) RowsExcludedByCondition(rows arrow.RecordBatch) []feature.BadRow {
+	return p.counted.excluded(rows)
+}
 
-// Ignored returns the rows that windows do not read, in ascending order: those that Excluded or Check returns.
-func (p *Plan) Ignored(rows arrow.RecordBatch) []feature.BadRow {
-	return inOrder(append(p.Excluded(rows), p.Check(rows)...))
+// ExcludedOrBadRows returns the rows that windows do not read, in ascending order: those that RowsExcludedByCondition or Check returns.
+func (p *Plan) ExcludedOrBadRows(rows arrow.RecordBatch) []feature.BadRow {
+	return sortAndDedupRows(append(p.RowsExcludedByCondition(rows), p.Check(rows)...))
 }
 
 // UntrainedRows returns the rows that windows have read and that the job skips all the same, in ascending order. These are
@@ -66,13 +68,13 @@ func (p *Plan) Ignored(rows arrow.RecordBatch) []feature.BadRow {
 func (p *Plan) UntrainedRows(rows arrow.RecordBatch) []feature.BadRow {
 	bad := feature.DuplicateRows(rows)
 	if p.counted != p.trained {
-		bad = inOrder(append(bad, p.trained.excluded(rows)...))
+		bad = sortAndDedupRows(append(bad, p.trained.excluded(rows)...))
 	}
 	return bad
 }
 
-// inOrder sorts rows by their index, and keeps the first entry for each.
-func inOrder(bad []feature.BadRow) []feature.BadRow {
+// sortAndDedupRows sorts rows by their index, and keeps the first entry for each.
+func sortAndDedupRows(bad []feature.BadRow) []feature.BadRow {
 	slices.SortStableFunc(bad, func(a, b feature.BadRow) int { return a.Row - b.Row })
 	return slices.CompactFunc(bad, func(a, b feature.BadRow) bool { return a.Row == b.Row })
 }
@@ -82,7 +84,7 @@ func inOrder(bad []feature.BadRow) []feature.BadRow {
 func (p *Plan) Follow(m *Pages, b tidemill.Batch) (tidemill.Batch, error) {
 	rows := b.Rows
 	defer func() { rows.Release() }()
-	if bad := p.Ignored(rows); len(bad) > 0 {
+	if bad := p.ExcludedOrBadRows(rows); len(bad) > 0 {
 		offsets, next := make([]int64, 0, rows.NumRows()), 0
 		for i := range int(rows.NumRows()) {
 			if next < len(bad) && bad[next].Row == i {
@@ -102,7 +104,7 @@ func (p *Plan) Follow(m *Pages, b tidemill.Batch) (tidemill.Batch, error) {
 
 // AddRows adds rows from the log to m without returning their aggregates. It skips the rows that Ignored returns.
 func (p *Plan) AddRows(m *Pages, rows arrow.RecordBatch) error {
-	good := feature.DropRows(rows, p.Ignored(rows))
+	good := feature.DropRows(rows, p.ExcludedOrBadRows(rows))
 	defer good.Release()
 	return p.ingest(m, good)
 }

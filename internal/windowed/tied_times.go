@@ -20,22 +20,22 @@ const (
 	tieHead  = 1 + 2*tieTimes
 )
 
-// hidesTies reports whether the job's windows over the label omit the rows that have the current row's time. With a
+// excludesTiedTimes reports whether the job's windows over the label omit the rows that have the current row's time. With a
 // label delay, the delay decides which labels are known.
-func hidesTies(s *tidemill.Spec) bool {
+func excludesTiedTimes(s *tidemill.Spec) bool {
 	return edition.HiddenTies.In(s.Rules) && s.Label.Delay.IsZero() && s.Time.Column != ""
 }
 
-// layOutTies appends the words that hide rows with equal times to the group's page.
-func (g *aggregateGroup) layOutTies() {
+// layOutTiedTimeWords appends the words that hide rows with equal times to the group's page.
+func (g *aggregateGroup) layOutTiedTimeWords() {
 	g.ties = g.words
 	saved := 0
-	g.eachPart(0, func(_, words int) { saved += words })
+	g.forEachTileSection(0, func(_, words int) { saved += words })
 	g.words += tieHead + saved
 }
 
-// eachPart calls f with the offset and length of each part of a page that belongs to a tile.
-func (g *aggregateGroup) eachPart(tile int, f func(at, words int)) {
+// forEachTileSection calls f with the offset and length of each part of a page that belongs to a tile.
+func (g *aggregateGroup) forEachTileSection(tile int, f func(at, words int)) {
 	if g.ring > 0 {
 		f(0, g.ties)
 	}
@@ -51,8 +51,8 @@ func (g *aggregateGroup) eachPart(tile int, f func(at, words int)) {
 	}
 }
 
-// timeIndex returns the position of ms among the times that a page remembers, or -1.
-func (g *aggregateGroup) timeIndex(page []float32, ms int64) int {
+// tiedTimeIndex returns the position of ms among the times that a page remembers, or -1.
+func (g *aggregateGroup) tiedTimeIndex(page []float32, ms int64) int {
 	for k := range int(page[g.ties]) {
 		if w := page[g.ties+1+2*k:]; int64(w[0])|int64(w[1])<<wordBits == ms&timeMask {
 			return k
@@ -61,16 +61,16 @@ func (g *aggregateGroup) timeIndex(page []float32, ms int64) int {
 	return -1
 }
 
-// withoutTies returns a page as a row at time ms may read it. tile is the row's tile in the page. If rows with that
+// pageWithoutTiedRows returns a page as a row at time ms may read it. tile is the row's tile in the page. If rows with that
 // time were added, the result is a copy in scratch.
-func (g *aggregateGroup) withoutTies(page []float32, tile int, ms int64, scratch *[]float32) []float32 {
-	at := g.timeIndex(page, ms)
+func (g *aggregateGroup) pageWithoutTiedRows(page []float32, tile int, ms int64, scratch *[]float32) []float32 {
+	at := g.tiedTimeIndex(page, ms)
 	if at < 0 {
 		return page
 	}
 	out := append((*scratch)[:0], page[:g.ties]...)
 	saved := page[g.ties+tieHead:]
-	g.eachPart(tile, func(from, words int) {
+	g.forEachTileSection(tile, func(from, words int) {
 		if at == 0 {
 			copy(out[from:][:words], saved)
 		} else { // rows with other times have been added since, and the tile cannot be separated from them
@@ -82,14 +82,14 @@ func (g *aggregateGroup) withoutTies(page []float32, tile int, ms int64, scratch
 	return out
 }
 
-// noteTime prepares a page for a row at time ms, which is about to be added to the given tile.
-func (g *aggregateGroup) noteTime(page []float32, tile int, ms int64) {
-	at := g.timeIndex(page, ms)
+// recordRowTimeInPage prepares a page for a row at time ms, which is about to be added to the given tile.
+func (g *aggregateGroup) recordRowTimeInPage(page []float32, tile int, ms int64) {
+	at := g.tiedTimeIndex(page, ms)
 	if at == 0 {
 		return
 	}
 	saved := page[g.ties+tieHead:]
-	g.eachPart(tile, func(from, words int) {
+	g.forEachTileSection(tile, func(from, words int) {
 		if at < 0 {
 			copy(saved, page[from:][:words])
 		} else { // the tile already holds rows with this time

@@ -108,14 +108,14 @@ func (c *checker) aggregateFunction(path string, m *tidemill.MemorySpec) {
 	x := measures[0]
 	c.valueLimits(path, m, x)
 	if x.Kind == tidemill.MeasureRecent {
-		c.recent(path, m)
+		c.checkHistory(path, m)
 		return
 	}
-	if ofLabel(c.s, m) {
-		c.overLabel(path, m, x.Kind)
+	if aggregatesLabelItself(c.s, m) {
+		c.checkLabelWindow(path, m, x.Kind)
 		return
 	}
-	if OverLabel(c.s, m) && c.s.Label.Delay.Rows > 0 {
+	if DependsOnLabel(c.s, m) && c.s.Label.Delay.Rows > 0 {
 		c.add(path+"."+x.Kind, "state label.delay as a duration", "column %q reads a column that the label is computed from in event time, and label.delay is in rows", m.Name)
 	}
 	switch x.Kind {
@@ -160,8 +160,8 @@ func (c *checker) valueLimits(path string, m *tidemill.MemorySpec, x tidemill.Me
 	}
 }
 
-// recent validates an aggregate of the kind "recent", which lists a key's last n values.
-func (c *checker) recent(path string, m *tidemill.MemorySpec) {
+// checkHistory validates an aggregate of the kind "recent", which lists a key's last n values.
+func (c *checker) checkHistory(path string, m *tidemill.MemorySpec) {
 	at := path + ".recent"
 	if m.Recent == AllRows {
 		c.add(at, "name a column, such as recent: item", "recent needs a column, not *")
@@ -171,7 +171,7 @@ func (c *checker) recent(path string, m *tidemill.MemorySpec) {
 		c.add(at, "name a column of numbers or text", "column %q is %s and has no history", m.Recent, feature.DescribeType(t))
 	}
 	switch {
-	case !OverLabel(c.s, m):
+	case !DependsOnLabel(c.s, m):
 	case !edition.LabelWindows.In(c.s.Rules):
 		c.add(at, edition.LabelWindows.Remedy(), "history %q reads the label, which needs rules: %d", m.Name, edition.LabelWindows.Since())
 	case c.s.Label.Delay.Rows > 0:
@@ -179,8 +179,8 @@ func (c *checker) recent(path string, m *tidemill.MemorySpec) {
 	}
 }
 
-// overLabel checks a window over the label.
-func (c *checker) overLabel(path string, m *tidemill.MemorySpec, kind string) {
+// checkLabelWindow checks a window over the label.
+func (c *checker) checkLabelWindow(path string, m *tidemill.MemorySpec, kind string) {
 	label, at := &c.s.Label, path+"."+kind
 	picks := slices.Contains([]string{tidemill.MeasureLag, tidemill.MeasureLast, tidemill.MeasureFirst, tidemill.MeasureCount}, kind)
 	switch {
@@ -238,7 +238,7 @@ func (c *checker) window(path string, m *tidemill.MemorySpec) {
 		c.add(path+".tile", "leave it out", "a history has no tiles: its window is exact")
 	case m.Rows < 0:
 		c.add(path+".rows", "write 1 or more", "a window of %d rows is invalid", m.Rows)
-	case m.Rows > 0 && (!ofLabel(c.s, m) || len(m.By) > 0):
+	case m.Rows > 0 && (!aggregatesLabelItself(c.s, m) || len(m.By) > 0):
 		c.add(path+".rows", "replace rows with a duration, such as within: 1h", "a window in rows must be over the label and have no key")
 	case m.Rows > 0 && (m.Within != 0 || m.Tile != 0):
 		c.add(path+".rows", "leave out rows, or within and tile", "column %q has a window in rows and one in event time", m.Name)
@@ -319,7 +319,7 @@ func ExtendSchema(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
 			case tidemill.MeasureMean, tidemill.MeasureSince:
 				t = arrow.PrimitiveTypes.Float64
 			default:
-				if of := argumentType(x.Of, s.Stream.Topic, schema); ofLabel(s, m) || of != nil && !feature.IsIntegral(of) {
+				if of := argumentType(x.Of, s.Stream.Topic, schema); aggregatesLabelItself(s, m) || of != nil && !feature.IsIntegral(of) {
 					t = arrow.PrimitiveTypes.Float64
 				}
 			}

@@ -17,7 +17,7 @@ import (
 func TestWholeSums(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
 	p := compile(t, job(tidemill.MemorySpec{Name: "sum", Sum: "amount", By: []string{"card"}, Within: time.Hour}))
-	pages, server := p.PagesUpTo(10), newFakeServer(p)
+	pages, server := p.PagesWithLimit(10), newFakeServer(p)
 	var asked windowed.PageRequest
 	var looker windowed.QueryBuffers
 	pages.WholeSums, asked.WholeSums = true, true

@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// AdoptRequest instructs a parameter server to fetch a shard that it will own.
-type AdoptRequest struct {
+// AdoptShardRequest instructs a parameter server to fetch a shard that it will own.
+type AdoptShardRequest struct {
 	Job        string
 	Generation uint64
 	Routes     uint64
@@ -21,8 +21,8 @@ type AdoptRequest struct {
 	Cut   tidemill.Cut
 }
 
-// CopyRequest requests a shard's state from its current owner.
-type CopyRequest struct {
+// CopyShardRequest requests a shard's state from its current owner.
+type CopyShardRequest struct {
 	Job        string
 	Generation uint64
 	Routes     uint64
@@ -45,7 +45,7 @@ type ShardPiece struct {
 	Rows  []float32 // row values, laid out as in a snapshot, with shape [len(IDs) × width]
 	// Removed lists the ids of the table's deleted rows. Later pieces may create them again.
 	Removed []uint64
-	// Blocks, Aux and Overflow are sent only in the final phase (CopyRequest.Rest). Aux holds admission counts and the
+	// Blocks, Aux and Overflow are sent only in the final phase (CopyShardRequest.Rest). Aux holds admission counts and the
 	// home shard's learned state other than parameters. Overflow is indexed by table.
 	Blocks   []snapshot.Block
 	Aux      map[string][]byte
@@ -119,7 +119,7 @@ type LedgerEntry struct {
 // handover must then restart.
 type Handover interface {
 	// Adopt returns once the shard has been copied. After a call with req.Rest set, the copy is complete and current.
-	Adopt(ctx context.Context, req *AdoptRequest) error
+	Adopt(ctx context.Context, req *AdoptShardRequest) error
 	// Copy calls piece for each part of the response, in order. An error from piece stops the copy.
-	Copy(ctx context.Context, req *CopyRequest, piece func(*ShardPiece) error) error
+	Copy(ctx context.Context, req *CopyShardRequest, piece func(*ShardPiece) error) error
 }

@@ -98,8 +98,8 @@ type EndJob struct {
 	Reason string
 }
 
-// JobLive is the live status of a running job, which only the leading trainer has.
-type JobLive struct {
+// LiveJobStatus is the live status of a running job, which only the leading trainer has.
+type LiveJobStatus struct {
 	// Notices describe how the newest rows differ from the job's expectations.
 	Notices []Notice
 	Lag     []Lag // lag of each partition, measured within the last few seconds
@@ -143,8 +143,8 @@ type SnapshotSummary struct {
 	Created   time.Time
 }
 
-// Summarize returns the summary of a manifest.
-func Summarize(m *snapshot.Manifest) *SnapshotSummary {
+// SummarizeManifest returns the summary of a manifest.
+func SummarizeManifest(m *snapshot.Manifest) *SnapshotSummary {
 	return &SnapshotSummary{
 		Lineage: m.Lineage, Number: m.Number, Cut: m.Cut, Examples: m.Examples, Digest: m.Digest.String(),
 		Bad: m.Bad(), BadCounts: m.BadCounts, Created: m.Created,
@@ -167,9 +167,9 @@ type Bottleneck struct {
 	What string `json:"what"` // the cause, and the setting to change
 }
 
-// WindowCheck compares the windowed aggregates that training computes for a job's newest rows with those that a replica
+// WindowSkewCheck compares the windowed aggregates that training computes for a job's newest rows with those that a replica
 // computes for the same rows.
-type WindowCheck struct {
+type WindowSkewCheck struct {
 	Rows   int64   `json:"rows"`   // number of rows compared
 	Column string  `json:"column"` // the column that differs most often; "" if none differs
 	Share  float64 `json:"share"`  // share of the rows in which that column differs
@@ -224,9 +224,9 @@ func (b BlockedConnection) String() string {
 	return fmt.Sprintf("node %s (%s) cannot connect to node %s at %s: open that port between the two machines", b.From, b.FromAddr, b.To, b.ToAddr)
 }
 
-// Trained returns the cut that a parameter server has reached, as offsets in the job's partitions, or nil if it is
+// TrainedCut returns the cut that a parameter server has reached, as offsets in the job's partitions, or nil if it is
 // unknown. l may be nil.
-func (l *JobLive) Trained(a *tidemill.Assignment, s *Status) tidemill.Cut {
+func (l *LiveJobStatus) TrainedCut(a *tidemill.Assignment, s *Status) tidemill.Cut {
 	switch {
 	case len(a.Lanes) == 0:
 		return s.Cut
@@ -242,7 +242,7 @@ func (n *Notice) OfInputs() bool {
 }
 
 // String describes the result.
-func (c *WindowCheck) String() string {
+func (c *WindowSkewCheck) String() string {
 	if c.Column == "" {
 		return fmt.Sprintf("requests get the values of training, on the newest %d rows", c.Rows)
 	}

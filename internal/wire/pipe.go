@@ -34,7 +34,7 @@ type PipeLease struct {
 	// NotNumbers counts, for each column, the values that are missing because the computed result was not a number or
 	// could not be parsed.
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
-	// LeftOut counts the rows that were not written, by reason. DescribeLeftOut formats the counts.
+	// LeftOut counts the rows that were not written, by reason. DescribeOmittedRows formats the counts.
 	LeftOut map[string]int64 `json:"left_out,omitempty"`
 	// Trouble describes why the pipe is currently stalled, or is empty.
 	Trouble string `json:"trouble,omitempty"`
@@ -56,8 +56,8 @@ var leftOutReasons = map[string]string{
 	tidemill.Unavailable: "with Debezium's placeholder for an unchanged value (" + PlaceholderRemedy + ")",
 }
 
-// DescribeLeftOut returns a phrase for each count of PipeLease.LeftOut, such as "3 rows without a time".
-func DescribeLeftOut(counts map[string]int64) (phrases []string) {
+// DescribeOmittedRows returns a phrase for each count of PipeLease.LeftOut, such as "3 rows without a time".
+func DescribeOmittedRows(counts map[string]int64) (phrases []string) {
 	for _, reason := range slices.Sorted(maps.Keys(counts)) {
 		rows := "rows"
 		if counts[reason] == 1 {
@@ -74,8 +74,8 @@ type Lag struct {
 	Seconds float64 `json:"seconds"` // approximate age of the oldest unread row
 }
 
-// PipeOrder is a request to start a pipe.
-type PipeOrder struct {
+// StartPipeRequest is a request to start a pipe.
+type StartPipeRequest struct {
 	SQL      []byte
 	File     string // name of the SQL file, for error messages
 	UntilEnd bool   // whether to finish at the current end of the topic

@@ -118,9 +118,9 @@ type SnapshotRequest struct {
 	Routes  uint64
 }
 
-// ChangesRequest requests a server's part of the delta with the given Number: the served parameters that have changed
+// DeltaRequest requests a server's part of the delta with the given Number: the served parameters that have changed
 // up to Cut, which is reached after Round.
-type ChangesRequest struct {
+type DeltaRequest struct {
 	Job        string
 	Generation uint64
 	Routes     uint64
@@ -193,7 +193,7 @@ type PS interface {
 	// Changes waits for the cut, calls marked once the state is captured, and returns this server's part of a delta. It
 	// returns tidemill.ErrConflict if the changes since req.Base are no longer available. A request with Base 0 then
 	// succeeds, at the latest after the next snapshot.
-	Changes(ctx context.Context, req *ChangesRequest, marked func()) (*delta.Delta, error)
+	Changes(ctx context.Context, req *DeltaRequest, marked func()) (*delta.Delta, error)
 	Status(ctx context.Context, job string) (Status, error)
 	// Counts is a cheaper form of Status, for callers that poll. It may leave out Status.Progress, which is most of the
 	// bytes.

@@ -15,15 +15,15 @@ import (
 
 const second = 1_000_000
 
-// A Clock converts times for one zone. It is not safe for concurrent use. A nil Clock stands for UTC.
-type Clock struct {
+// A Converter converts times for one zone. It is not safe for concurrent use. A nil Clock stands for UTC.
+type Converter struct {
 	location *time.Location
 	from, to int64 // range of Unix seconds in which offset is valid
 	offset   int64 // cached offset from UTC, in seconds
 }
 
 // New returns the clock of a zone such as Europe/Berlin; "" is UTC.
-func New(name string) (*Clock, error) {
+func New(name string) (*Converter, error) {
 	if name == "" {
 		return nil, nil
 	}
@@ -31,19 +31,19 @@ func New(name string) (*Clock, error) {
 	if err != nil || name == "Local" || strings.HasPrefix(name, ".") {
 		return nil, tidemill.Invalid("there is no time zone %q", "write one such as Europe/Berlin, America/New_York or UTC", name)
 	}
-	return &Clock{location: place}, nil
+	return &Converter{location: place}, nil
 }
 
 // Again returns a new Clock for the same zone, for use by another goroutine.
-func (c *Clock) Again() *Clock {
+func (c *Converter) Again() *Converter {
 	if c == nil {
 		return nil
 	}
-	return &Clock{location: c.location}
+	return &Converter{location: c.location}
 }
 
 // offsetAt returns the offset from UTC, in seconds, at the given Unix time.
-func (c *Clock) offsetAt(seconds int64) int64 {
+func (c *Converter) offsetAt(seconds int64) int64 {
 	if seconds >= c.from && seconds < c.to {
 		return c.offset
 	}
@@ -61,7 +61,7 @@ func (c *Clock) offsetAt(seconds int64) int64 {
 }
 
 // ToWallClock converts an instant to the zone's wall-clock time.
-func (c *Clock) ToWallClock(micros int64) int64 {
+func (c *Converter) ToWallClock(micros int64) int64 {
 	if c == nil {
 		return micros
 	}
@@ -71,7 +71,7 @@ func (c *Clock) ToWallClock(micros int64) int64 {
 // ToInstant converts a wall-clock time to an instant. A time that occurs twice in autumn resolves to its second
 // occurrence. A time in the hour skipped in spring resolves to the same minute of the following hour. DuckDB and ICU do
 // the same.
-func (c *Clock) ToInstant(shown int64) int64 {
+func (c *Converter) ToInstant(shown int64) int64 {
 	if c == nil {
 		return shown
 	}

@@ -56,7 +56,7 @@ type fallbackCommand struct {
 func call[Q, A any](ctx context.Context, c *Client, f func(context.Context, *Q, ...grpc.CallOption) (*A, error), m *Q, read func(*A) error, old fallbackCommand) error {
 	a, err := f(ctx, m)
 	if rpc.Unimplemented(err) {
-		return c.command(ctx, old)
+		return c.sendFallbackCommand(ctx, old)
 	}
 	if err != nil {
 		return rpc.Failed(old.verb, err)
@@ -64,7 +64,7 @@ func call[Q, A any](ctx context.Context, c *Client, f func(context.Context, *Q, 
 	return read(a)
 }
 
-func (c *Client) command(ctx context.Context, o fallbackCommand) error {
+func (c *Client) sendFallbackCommand(ctx context.Context, o fallbackCommand) error {
 	args := map[string]string{"by": c.by}
 	maps.Copy(args, o.args)
 	data, err := c.old.Command(ctx, o.job, o.verb, args)
@@ -110,7 +110,7 @@ func (c *Client) Upload(ctx context.Context, data []byte, file string) (graph st
 	_, err = stream.CloseAndRecv()
 	if rpc.Unimplemented(err) {
 		return upload.Send(ctx, func(ctx context.Context, verb string, args map[string]string, answer any) error {
-			return c.command(ctx, fallbackCommand{"", verb, args, answer})
+			return c.sendFallbackCommand(ctx, fallbackCommand{"", verb, args, answer})
 		}, data, file)
 	}
 	if err != nil {
@@ -160,7 +160,7 @@ func (c *Client) importRequest(o *jobs.Import) *trainerpb.ImportRequest {
 
 // List returns the status of all jobs, sorted by name.
 func (c *Client) List(ctx context.Context) ([]jobs.Status, error) {
-	var l list
+	var l listResponse
 	err := call(ctx, c, c.jobs.List, &trainerpb.ListRequest{}, func(a *trainerpb.JobList) error { return protomap.CopyFromMessage(a, &l) }, fallbackCommand{"", jobs.VerbJobs, nil, &l.Jobs})
 	return l.Jobs, err
 }
@@ -226,7 +226,7 @@ func (c *Client) Watch(ctx context.Context, job string, f func(jobs.Status) (eno
 func (c *Client) poll(ctx context.Context, job string, f func(jobs.Status) (bool, error)) error {
 	for lastUpdate := time.Now(); ctx.Err() == nil; retry.Sleep(ctx, pollInterval) {
 		var st jobs.Status
-		err := c.command(ctx, fallbackCommand{job, jobs.VerbJob, nil, &st})
+		err := c.sendFallbackCommand(ctx, fallbackCommand{job, jobs.VerbJob, nil, &st})
 		if errors.Is(err, tidemill.ErrNotReady) && time.Since(lastUpdate) < electionTimeout {
 			continue
 		}
@@ -253,7 +253,7 @@ func (c *Client) Spec(ctx context.Context, job string) (yaml string, err error) 
 
 // Events returns a job's event history, oldest first.
 func (c *Client) Events(ctx context.Context, job string) ([]jobrecord.Event, error) {
-	var l list
+	var l listResponse
 	err := call(ctx, c, c.jobs.Events, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.EventList) error { return protomap.CopyFromMessage(a, &l) }, fallbackCommand{job, jobs.VerbEvents, nil, &l.Events})
 	return l.Events, err
 }
@@ -310,7 +310,7 @@ func (c *Client) Savepoint(ctx context.Context, job, label, why string) (st jobs
 
 // Savepoints lists a job's savepoints, oldest snapshot first.
 func (c *Client) Savepoints(ctx context.Context, job string) ([]snapshot.Savepoint, error) {
-	var l list
+	var l listResponse
 	err := call(ctx, c, c.jobs.Savepoints, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.SavepointList) error { return protomap.CopyFromMessage(a, &l) }, fallbackCommand{job, jobs.VerbSavepoints, nil, &l.Savepoints})
 	return l.Savepoints, err
 }
@@ -324,7 +324,7 @@ func (c *Client) DeleteSavepoint(ctx context.Context, job, label string) (s snap
 
 // Members lists the processes of the cluster, sorted by id.
 func (c *Client) Members(ctx context.Context) ([]wire.Session, error) {
-	var l list
+	var l listResponse
 	err := call(ctx, c, c.jobs.Members, &trainerpb.MembersRequest{}, func(a *trainerpb.MemberList) error { return protomap.CopyFromMessage(a, &l) }, fallbackCommand{"", jobs.VerbMembers, nil, &l.Members})
 	return l.Members, err
 }

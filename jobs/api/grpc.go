@@ -133,7 +133,7 @@ func checkJobName(name string) error { return snapshot.CheckName("job", name) }
 
 // Submit implements trainerpb.JobsServer.
 func (s *grpcService) Submit(ctx context.Context, m *trainerpb.SubmitRequest) (*trainerpb.Submitted, error) {
-	if err := upload.CheckJobFile(m.GetYaml()); err != nil { // check before forwarding the request to the leader
+	if err := upload.CheckJobFileSize(m.GetYaml()); err != nil { // check before forwarding the request to the leader
 		return nil, err
 	}
 	return changeOnLeader(ctx, s, Order{Verb: jobs.VerbSubmit, By: m.GetBy()}, m, trainerpb.JobsClient.Submit, func(t *jobs.Service) (*trainerpb.Submitted, error) {
@@ -252,12 +252,12 @@ func forwardUpload(ctx context.Context, to trainerpb.JobsClient, first *trainerp
 func (s *grpcService) List(ctx context.Context, m *trainerpb.ListRequest) (*trainerpb.JobList, error) {
 	return queryLeader(ctx, s, m, trainerpb.JobsClient.List, func(t *jobs.Service) (*trainerpb.JobList, error) {
 		all, err := t.Statuses(ctx)
-		return protomap.Message[trainerpb.JobList](list{Jobs: all}, err)
+		return protomap.Message[trainerpb.JobList](listResponse{Jobs: all}, err)
 	})
 }
 
-// list is the Go counterpart of the response messages that contain a list.
-type list struct {
+// listResponse is the Go counterpart of the response messages that contain a list.
+type listResponse struct {
 	Jobs       []jobs.Status        `json:"jobs,omitempty"`
 	Events     []jobrecord.Event    `json:"events,omitempty"`
 	Savepoints []snapshot.Savepoint `json:"savepoints,omitempty"`
@@ -326,7 +326,7 @@ func (s *grpcService) Events(ctx context.Context, m *trainerpb.JobRequest) (*tra
 	}
 	events := func(t *jobs.Service) (*trainerpb.EventList, error) {
 		all, err := t.Events(ctx, m.GetJob())
-		return protomap.Message[trainerpb.EventList](list{Events: all}, err)
+		return protomap.Message[trainerpb.EventList](listResponse{Events: all}, err)
 	}
 	a, err := queryLeader(ctx, s, m, trainerpb.JobsClient.Events, events)
 	if errors.Is(err, errOlder) && s.Own != nil {
@@ -420,7 +420,7 @@ func (s *grpcService) Savepoints(ctx context.Context, m *trainerpb.JobRequest) (
 	}
 	return queryLeader(ctx, s, m, trainerpb.JobsClient.Savepoints, func(t *jobs.Service) (*trainerpb.SavepointList, error) {
 		all, err := t.Savepoints(ctx, m.GetJob())
-		return protomap.Message[trainerpb.SavepointList](list{Savepoints: all}, err)
+		return protomap.Message[trainerpb.SavepointList](listResponse{Savepoints: all}, err)
 	})
 }
 
@@ -438,6 +438,6 @@ func (s *grpcService) DeleteSavepoint(ctx context.Context, m *trainerpb.Savepoin
 func (s *grpcService) Members(ctx context.Context, m *trainerpb.MembersRequest) (*trainerpb.MemberList, error) {
 	return queryLeader(ctx, s, m, trainerpb.JobsClient.Members, func(t *jobs.Service) (*trainerpb.MemberList, error) {
 		all, err := t.Members(ctx)
-		return protomap.Message[trainerpb.MemberList](list{Members: all}, err)
+		return protomap.Message[trainerpb.MemberList](listResponse{Members: all}, err)
 	})
 }

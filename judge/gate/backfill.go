@@ -51,21 +51,21 @@ func (h *backfillState) noteOfferedVersion(e *Offer) {
 // Present returns the event time that the topic had reached when the newest version was offered.
 func (l *Line) Present() Present { return l.s.Present }
 
-// holdBack reacts to a backfill of old events. If the newest version serves, it keeps serving as the anchor, without
+// handleBackfill reacts to a backfill of old events. If the newest version serves, it keeps serving as the anchor, without
 // live updates. Later versions must then beat it on new rows before they serve.
-func (l *Line) holdBack(e History) {
+func (l *Line) handleBackfill(e History) {
 	s := &l.s
 	s.History = backfillState{Rows: s.History.Rows + e.Rows, End: e.End.Clone()}
-	s.clearLost(byNewest)
+	s.resetExcessLoss(byNewest)
 	if s.Serves != byNewest {
 		return
 	}
 	l.setAnchor(s.Newest)
 	l.switchChampion(byKept)
-	l.emitTakeover(s.Kept, tidemill.Check{Name: CheckHistory, Status: Passed, Detail: l.historyReason()})
+	l.emitTakeover(s.Kept, tidemill.Check{Name: CheckHistory, Status: Passed, Detail: l.backfillReason()})
 }
 
-func (l *Line) historyReason() string {
+func (l *Line) backfillReason() string {
 	return fmt.Sprintf("history was appended to the topic: at least %s rows are more than a day older than the rows before them. "+
 		"The job trains on them, but %s serves until the newest versions prove themselves on current rows. "+
 		"To serve the newest versions now, run `tidemill promote %s --newest`; to always serve them, set gate.history: serve",

@@ -105,9 +105,9 @@ func NewBook(cfg Config) (*Book, error) {
 			return nil, tidemill.Invalid("version %d has a cut of %d partitions, the stream has %d", "", s.Version, len(s.Cut), cfg.Partitions)
 		}
 	}
-	b := &Book{cfg: cfg, win: newWindow(cfg.Partitions, cfg.Window), champion: cfg.Champion, anchor: cfg.Anchor, floor: cfg.Withdrawn, slots: MaxUnderTest}
+	b := &Book{cfg: cfg, win: newLossWindow(cfg.Partitions, cfg.Window), champion: cfg.Champion, anchor: cfg.Anchor, floor: cfg.Withdrawn, slots: MaxUnderTest}
 	b.startMonitor(b.oldestCursor(), cfg.Provisional, cfg.ByHand)
-	b.keepLosses()
+	b.syncLossColumns()
 	return b, nil
 }
 
@@ -191,7 +191,7 @@ func (b *Book) offer(e Offer) error {
 	if older != nil {
 		b.supersede(older, fmt.Sprintf("%s being tested, and version %d arrived before a test slot was free", formatCount(b.slots, "another version was", "other versions were"), c.version))
 	}
-	b.evictForWaiting()
+	b.freeTestSlotForWaiting()
 	return nil
 }
 
@@ -216,8 +216,8 @@ func (b *Book) restartTest(c *candidate) {
 	c.comparisonSample, c.nonFinite, c.windowCursor = comparisonSample{}, false, b.oldestCursor()
 }
 
-func (b *Book) restartAll() {
-	b.keepLosses()
+func (b *Book) restartAllTests() {
+	b.syncLossColumns()
 	for _, c := range b.candidates {
 		b.restartTest(c)
 	}
@@ -463,13 +463,13 @@ func (b *Book) decideIfReady(c *candidate) {
 		b.drop(c)
 		b.fillTestSlot()
 	default:
-		b.evictForWaiting()
+		b.freeTestSlotForWaiting()
 	}
 }
 
-// evictForWaiting gives a test slot to the waiting candidate. It supersedes the candidate with the smallest lead,
+// freeTestSlotForWaiting gives a test slot to the waiting candidate. It supersedes the candidate with the smallest lead,
 // provided that this one has had its minimum number of rows and its lead is below evictionLead.
-func (b *Book) evictForWaiting() {
+func (b *Book) freeTestSlotForWaiting() {
 	if b.waiting == nil || len(b.candidates) < b.slots {
 		return
 	}
@@ -477,7 +477,7 @@ func (b *Book) evictForWaiting() {
 	least := evictionLead
 	for _, c := range b.candidates {
 		f := b.evidenceFor(c)
-		if !f.enough(b.cfg.Gate) {
+		if !f.hasEnoughRows(b.cfg.Gate) {
 			continue
 		}
 		lead := f.Prior.reliableLead()
@@ -562,11 +562,11 @@ func (b *Book) setChampion(champion, anchor Serving) {
 	}
 	b.champion, b.anchor = champion, anchor
 	b.cfg.From = nil // Config.From was valid only for the previous champion
-	b.restartAll()
+	b.restartAllTests()
 }
 
-// keepLosses makes the window hold losses for exactly the champion, the anchor and the candidates.
-func (b *Book) keepLosses() {
+// syncLossColumns makes the window hold losses for exactly the champion, the anchor and the candidates.
+func (b *Book) syncLossColumns() {
 	needed := map[int64]bool{}
 	for _, s := range [...]Serving{b.champion, b.anchor} {
 		if s.Version != 0 {
@@ -586,7 +586,7 @@ func (b *Book) keepLosses() {
 
 func (b *Book) drop(c *candidate) {
 	b.candidates = slices.DeleteFunc(b.candidates, func(x *candidate) bool { return x == c })
-	b.keepLosses()
+	b.syncLossColumns()
 }
 
 // fillTestSlot gives a free test slot to the waiting candidate.

@@ -563,7 +563,7 @@ func TestLateDecidesAsEarly(t *testing.T) {
 // A caller that scores exactly the rows that Wants requests always reaches a decision or the end of the stream, and
 // never scores a row twice without need.
 func TestWantsLeadsToDecisions(t *testing.T) {
-	testrun.FewChecks(t, testrun.SlowSize(t, 25, 100))
+	testrun.LimitPropertyChecks(t, testrun.SlowSize(t, 25, 100))
 	rapid.Check(t, func(t *rapid.T) {
 		w := world{map[int64]float64{}, 0.05}
 		b := newBook(t, Config{Partitions: 2})

@@ -90,7 +90,7 @@ func (l *Line) addChallenger(e *Offer) {
 	if len(single) == mostChallengers {
 		oldest := single[0]
 		l.dropChallenger(oldest.Version)
-		l.decide(oldest.Version, tidemill.Superseded, "version "+formatThousands(e.Version)+" replaced it as a challenger; "+l.comparisonSummary(&oldest), nil)
+		l.decide(oldest.Version, tidemill.Superseded, "version "+formatThousands(e.Version)+" replaced it as a challenger; "+l.describeChallengerLoss(&oldest), nil)
 	}
 	l.s.Challengers = append(l.s.Challengers, Challenger{Version: e.Version, Cut: e.Cut})
 }
@@ -133,7 +133,7 @@ func (l *Line) addChallengerRow(e *Answered, row int, served, constant, unit flo
 // challengerWins reports whether a challenger is proven better than the champion and the baseline, and may take over.
 func (l *Line) challengerWins(c *Challenger) bool {
 	limit := l.leastLimit
-	return c.Lead.Proven(limit) > 0 && (c.Prior.Proven(limit) > 0 || l.s.Serves == byConstant) && c.Rows >= l.minJudged() && !l.s.ByHand && c.Lacks == ""
+	return c.Lead.Proven(limit) > 0 && (c.Prior.Proven(limit) > 0 || l.s.Serves == byConstant) && c.Rows >= l.minScoredRowsToServe() && !l.s.ByHand && c.Lacks == ""
 }
 
 // challengerLoses reports whether a challenger is proven worse than the champion or the baseline.
@@ -154,24 +154,24 @@ func (l *Line) decideChallengers() {
 		switch {
 		case l.challengerWins(&c):
 			l.dropChallenger(c.Version)
-			l.takeOver(&c, l.comparisonSummary(&c), nil)
+			l.promoteChallenger(&c, l.describeChallengerLoss(&c), nil)
 			return // the other challengers are compared with the new champion from now on
 		case l.challengerLoses(&c):
 			l.dropChallenger(c.Version)
-			l.decide(c.Version, tidemill.Rejected, l.comparisonSummary(&c), []tidemill.Check{c.check(Failed, l.cfg.unit())})
+			l.decide(c.Version, tidemill.Rejected, l.describeChallengerLoss(&c), []tidemill.Check{c.comparisonEvidence(Failed, l.cfg.lossUnit())})
 		}
 	}
 }
 
-// takeOver makes a challenger the champion and the anchor. It serves until the newest versions or the baseline do
+// promoteChallenger makes a challenger the champion and the anchor. It serves until the newest versions or the baseline do
 // better.
-func (l *Line) takeOver(c *Challenger, why string, checks []tidemill.Check) {
+func (l *Line) promoteChallenger(c *Challenger, why string, checks []tidemill.Check) {
 	s := &l.s
 	l.cuts[c.Version] = c.Cut
 	l.setAnchor(c.Version)
 	s.Outside, s.Record[byNewest] = true, c.Lead.Sum // the job's own versions must make up the challenger's lead before they serve again
 	l.switchChampion(byKept)
-	l.decide(c.Version, tidemill.Published, why, append(checks, c.check(Passed, l.cfg.unit())))
+	l.decide(c.Version, tidemill.Published, why, append(checks, c.comparisonEvidence(Passed, l.cfg.lossUnit())))
 	l.addChampionRecord(KindTakeover, c.Version, c.Version, why)
 	l.restartChallengers()
 }
@@ -184,8 +184,8 @@ func (l *Line) restartChallengers() {
 	}
 }
 
-// comparisonSummary describes a challenger's loss next to the champion's.
-func (l *Line) comparisonSummary(c *Challenger) string {
+// describeChallengerLoss describes a challenger's loss next to the champion's.
+func (l *Line) describeChallengerLoss(c *Challenger) string {
 	if c.Rows == 0 {
 		return "no new rows have been scored since the current comparison began" + l.describeAwaitedColumns(c)
 	}
@@ -196,11 +196,11 @@ func (l *Line) comparisonSummary(c *Challenger) string {
 			who = "the newest versions"
 		}
 	}
-	u := l.cfg.unit()
+	u := l.cfg.lossUnit()
 	return fmt.Sprintf("on %s unseen rows its %s is %.4g; the champion (%s) has %.4g", formatThousands(c.Rows), u.Mean(), u.ConvertLoss(c.Means.Own), who, u.ConvertLoss(c.Means.Served)) + l.describeAwaitedColumns(c)
 }
 
-func (c *Challenger) check(status string, u numtext.LossUnit) tidemill.Check {
+func (c *Challenger) comparisonEvidence(status string, u numtext.LossUnit) tidemill.Check {
 	return tidemill.Check{
 		Name: CheckServed, Status: status, Detail: fmt.Sprintf("%s %.4g over %s rows; the champion has %.4g", u.Mean(), u.ConvertLoss(c.Means.Own), formatThousands(c.Rows), u.ConvertLoss(c.Means.Served)),
 		Values: map[string]float64{"rows": float64(c.Rows), "loss": c.Means.Own, "served_loss": c.Means.Served},

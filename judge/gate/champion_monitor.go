@@ -82,7 +82,7 @@ func (b *Book) addMonitorRow() {
 		r.lead, _ = r.watch.vsPrior.Errors()
 	}
 	if r.lead < withdrawn && !r.byHand {
-		b.withdraw()
+		b.replaceChampionWithBaseline()
 	}
 }
 
@@ -111,12 +111,12 @@ func (b *Book) isChampionProven() bool {
 	return true
 }
 
-// withdraw replaces a champion that has fallen behind the constant baseline by that baseline. All candidates restart
+// replaceChampionWithBaseline replaces a champion that has fallen behind the constant baseline by that baseline. All candidates restart
 // their tests against the baseline alone.
-func (b *Book) withdraw() {
+func (b *Book) replaceChampionWithBaseline() {
 	r := &b.monitor
 	w := &r.watch
-	u := b.cfg.unit()
+	u := b.cfg.lossUnit()
 	f := Facts{Regression: u.Regression, Rows: w.rows, Events: w.events, Loss: w.own / w.weight}
 	f.Prior = w.comparisonWith(0, w.prior, &w.vsPrior)
 	f.Prior.Swings = leastSwings
@@ -142,7 +142,7 @@ func (b *Book) withdraw() {
 	b.out = append(b.out, o)
 	b.champion, b.anchor, b.monitor = Serving{}, Serving{}, championMonitor{}
 	b.floor = max(b.floor, version)
-	b.restartAll()
+	b.restartAllTests()
 }
 
 // Watch returns a warning if the champion may be worse than the baseline on recent rows, and otherwise "".
@@ -151,7 +151,7 @@ func (b *Book) Watch() string {
 	if !b.hasChampionToMonitor() || w.rows < provisionalRows || w.events < leastEvents || b.monitor.lead >= lagging {
 		return ""
 	}
-	u := b.cfg.unit()
+	u := b.cfg.lossUnit()
 	return fmt.Sprintf("version %d serves, but may be worse than the constant baseline: over the last %s rows its %s is %.4g and the baseline's is %.4g",
 		b.champion.Version, formatThousands(w.rows), u.Name(), u.ConvertLoss(w.own/w.weight), u.ConvertLoss(w.prior/w.weight))
 }

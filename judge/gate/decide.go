@@ -165,7 +165,7 @@ func (f *Facts) verdict(spec tidemill.GateSpec) Verdict {
 	if f.Wild {
 		return Verdict{Decision: tidemill.Rejected, at: CheckRows}
 	}
-	enough := f.enough(spec)
+	enough := f.hasEnoughRows(spec)
 	open := ""
 	for _, r := range f.opponents() {
 		switch f.comparisonStatus(spec, r.name, r.Rival) {
@@ -182,7 +182,7 @@ func (f *Facts) verdict(spec tidemill.GateSpec) Verdict {
 		return Verdict{Decision: tidemill.Published}
 	case f.canServeProvisionally(spec):
 		return Verdict{Decision: tidemill.Published, Provisional: true}
-	case f.Rows >= spec.MaxExamples && (f.Events >= enoughEvents || spec.MaxExamples != mostByDefault(spec)):
+	case f.Rows >= spec.MaxExamples && (f.Events >= enoughEvents || spec.MaxExamples != defaultMaxExamples(spec)):
 		return Verdict{Decision: tidemill.Rejected, at: undecided}
 	case !enough:
 		open = CheckRows
@@ -199,8 +199,8 @@ func (f *Facts) opponents() [3]namedOpponent {
 	return [3]namedOpponent{{CheckPrior, &f.Prior}, {CheckChampion, &f.Champion}, {CheckAnchor, &f.Anchor}}
 }
 
-// enough reports whether there are enough rows for a final decision.
-func (f *Facts) enough(spec tidemill.GateSpec) bool {
+// hasEnoughRows reports whether there are enough rows for a final decision.
+func (f *Facts) hasEnoughRows(spec tidemill.GateSpec) bool {
 	return f.Rows >= minRows(spec) && (f.Events >= leastEvents || spec.Prove == tidemill.ProveHarm)
 }
 
@@ -236,7 +236,7 @@ func (f *Facts) comparisonStatus(spec tidemill.GateSpec, name string, r *Rival) 
 		return Missing
 	case !r.There:
 		return Skipped
-	case f.enough(spec) && r.reliableLead() <= -requiredLead(spec.Alpha, spec.MinExamples):
+	case f.hasEnoughRows(spec) && r.reliableLead() <= -requiredLead(spec.Alpha, spec.MinExamples):
 		return Failed
 	case spec.Prove == tidemill.ProveHarm:
 		if f.Rows == 0 || name == CheckPrior && !(f.Loss < r.Loss) {
@@ -259,13 +259,13 @@ func withDefaults(s tidemill.GateSpec) tidemill.GateSpec {
 		s.MinExamples = defaultRows
 	}
 	if s.MaxExamples <= 0 {
-		s.MaxExamples = mostByDefault(s)
+		s.MaxExamples = defaultMaxExamples(s)
 	}
 	return s
 }
 
-// mostByDefault returns the default of max_examples.
-func mostByDefault(s tidemill.GateSpec) int64 { return defaultMost / defaultRows * s.MinExamples }
+// defaultMaxExamples returns the default of max_examples.
+func defaultMaxExamples(s tidemill.GateSpec) int64 { return defaultMost / defaultRows * s.MinExamples }
 
 // opponentName names the predictor that a candidate is compared with, for messages: the baseline, the champion or the anchor.
 func opponentName(name string, r *Rival) string {

@@ -70,8 +70,8 @@ func (d *delayedLossState) setVeto(veto bool) {
 	d.Veto, d.Lost, d.Stretch, d.High, d.Record = veto, Account{}, meanLossesSinceReset{}, 0, 0
 }
 
-// unmarkAfter stops using the versions after the given one to score rows at the label delay. They have been discarded.
-func (d *delayedLossState) unmarkAfter(version int64) {
+// dropScoringVersionsAfter stops using the versions after the given one to score rows at the label delay. They have been discarded.
+func (d *delayedLossState) dropScoringVersionsAfter(version int64) {
 	d.Marks = slices.DeleteFunc(slices.Clone(d.Marks), func(m Mark) bool { return m.Version > version })
 }
 
@@ -80,10 +80,10 @@ func (s *LineState) isVetoedByDelayedLoss(who int) bool {
 	return s.Delayed.Veto && (who == byNewest || who == byKept && !s.Outside)
 }
 
-// delayedLimit returns the loss difference at the label delay, in nats, that starts or ends a veto on the job's
+// delayedLossVetoThreshold returns the loss difference at the label delay, in nats, that starts or ends a veto on the job's
 // versions. One version scores many neighbouring rows, so their losses are correlated. Starting a veto therefore needs
 // at least updatedLimit, as does replacing a version that gets live updates.
-func (l *Line) delayedLimit() float64 {
+func (l *Line) delayedLossVetoThreshold() float64 {
 	d := &l.s.Delayed
 	if d.Veto {
 		return l.leastLimit + debtShare*d.Debt
@@ -113,15 +113,15 @@ func (l *Line) addDelayedLosses(e *Delayed) error {
 		unit := l.Unit(weight)
 		window.add(weight, servedRowLoss(loss, prior, unit), prior, max(1, e.Stride))
 		if !e.Early && unit > 0 {
-			l.countDelayed(inNats(loss, prior, unit), unit*prior, weight, unit, e.Live)
+			l.addDelayedRowLosses(inNats(loss, prior, unit), unit*prior, weight, unit, e.Live)
 		}
 	}
 	return nil
 }
 
-// countDelayed adds one row's losses at the label delay, in nats: that of the scoring version and that of the baseline.
+// addDelayedRowLosses adds one row's losses at the label delay, in nats: that of the scoring version and that of the baseline.
 // If their summed difference reaches its threshold, it starts or ends the veto on the job's versions.
-func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
+func (l *Line) addDelayedRowLosses(marked, constant, weight, unit float64, live bool) {
 	s, d := &l.s, &l.s.Delayed
 	excess := marked - constant
 	d.Leads[0] -= excess
@@ -137,10 +137,10 @@ func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
 		d.Stretch.add(weight, marked/unit, constant/unit)
 		d.High = max(d.High, d.Lost.Sum)
 	}
-	if d.Lost.Owed() < l.delayedLimit() || !d.Veto && d.beatsBaseline() {
+	if d.Lost.Owed() < l.delayedLossVetoThreshold() || !d.Veto && d.beatsBaseline() {
 		return
 	}
-	was, evidence := l.servingVersion(), l.vetoCheck()
+	was, evidence := l.servingVersion(), l.delayedLossVetoEvidence()
 	d.setVeto(!d.Veto)
 	if !d.Veto || s.ByHand {
 		return // after a veto, the tests on the newest version decide when the job's versions serve again
@@ -160,19 +160,19 @@ func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
 	}
 }
 
-// reviewVeto is called at the end of the initial backlog. It lifts a veto on the job's versions if their reported mean
+// reviewVetoAfterBacklog is called at the end of the initial backlog. It lifts a veto on the job's versions if their reported mean
 // loss at the label delay is below the baseline's. A few bad rows at the end of a table must not decide the outcome.
-func (l *Line) reviewVeto() {
+func (l *Line) reviewVetoAfterBacklog() {
 	if m := l.s.Figures.Delayed.means(); l.s.Delayed.Veto && m.Newest < m.Constant {
 		l.s.Delayed.setVeto(false)
 	}
 }
 
-// vetoCheck returns the evidence that the job's versions are worse than the baseline at the label delay. It is called
+// delayedLossVetoEvidence returns the evidence that the job's versions are worse than the baseline at the label delay. It is called
 // just before they are barred from serving.
-func (l *Line) vetoCheck() tidemill.Check {
+func (l *Line) delayedLossVetoEvidence() tidemill.Check {
 	d := &l.s.Delayed
-	r, lead, limit := d.Stretch, d.Lost.Owed(), l.delayedLimit()
+	r, lead, limit := d.Stretch, d.Lost.Owed(), l.delayedLossVetoThreshold()
 	return tidemill.Check{
 		Name: CheckDelayed, Status: Failed,
 		Detail: fmt.Sprintf("at the label delay of %s, the job's versions did worse than the constant baseline over the last %s rows: %s, a total difference of %.1f nats (threshold %.1f). The baseline serves until they do better",
@@ -185,5 +185,5 @@ func (l *Line) vetoCheck() tidemill.Check {
 func (l *Line) vetoReason() string {
 	m := l.s.Figures.Delayed.means()
 	return fmt.Sprintf("at the label delay of %s, the job's versions have fallen behind the constant baseline (%s over %s rows); they have regained %.1f nats, and need %.1f to serve again",
-		l.cfg.Delay, l.describeLosses(m.Newest, m.Constant), formatThousands(m.Rows), l.s.Delayed.Lost.Owed(), l.delayedLimit())
+		l.cfg.Delay, l.describeLosses(m.Newest, m.Constant), formatThousands(m.Rows), l.s.Delayed.Lost.Owed(), l.delayedLossVetoThreshold())
 }

@@ -182,7 +182,7 @@ func TestDelayedIsChecked(t *testing.T) {
 // The served loss covers the newest third of the stream, within its bounds, and its state stays small.
 func TestNewestRows(t *testing.T) {
 	for _, c := range []struct{ rows, stride, want float64 }{{60, 1, 60}, {250, 1, 100}, {9000, 1, 3000}, {9000, 20, 3000}, {1e6, 1, maxFigureRows}} {
-		var w newestRows
+		var w recentMeanLosses
 		for i := range int(c.rows) {
 			w.add(1, float64(i), 1, c.stride)
 		}

@@ -52,7 +52,7 @@ func (f *Facts) rowCountCheck(spec tidemill.GateSpec) tidemill.Check {
 		c.Status, c.Detail = Failed, fmt.Sprintf("its loss is not finite on one of %s unseen rows: the prediction was invalid or infinite", formatThousands(f.Rows+1))
 	case f.Rows < minRows(spec):
 		c.Status, c.Detail = Missing, fmt.Sprintf("%s of at least %s unseen rows", formatThousands(f.Rows), formatThousands(minRows(spec)))
-	case !f.enough(spec):
+	case !f.hasEnoughRows(spec):
 		c.Status, c.Detail = Missing, fmt.Sprintf("%s unseen rows, but only %d have a minority label, and the test needs %d", formatThousands(f.Rows), f.Events, leastEvents)
 	default:
 		c.Detail = fmt.Sprintf("%s; at least %s are needed", f.describeSampleSize(), formatThousands(minRows(spec)))
@@ -218,5 +218,5 @@ func roundUpTwoDigits(x float64) int64 {
 // formatThousands formats n with commas as thousands separators.
 func formatThousands(n int64) string { return numtext.Count(n) }
 
-// unit returns the unit in which reasons give losses.
-func (c *Config) unit() numtext.LossUnit { return numtext.LossUnit{Regression: c.Regression} }
+// lossUnit returns the unit in which reasons give losses.
+func (c *Config) lossUnit() numtext.LossUnit { return numtext.LossUnit{Regression: c.Regression} }

@@ -86,7 +86,7 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 		l.switchChampion(byKept)
 	}
 	if s != nil && s.Kept != l.s.Kept {
-		l.s.Figures.Kept = newestRows{}
+		l.s.Figures.Kept = recentMeanLosses{}
 	}
 	return l, nil
 }
@@ -99,20 +99,20 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 	switch e := e.(type) {
 	case Offer:
 		if err = l.offer(&e); err == nil {
-			l.announcePending()
+			l.recordPendingTakeover()
 		}
 	case Answered:
 		err = l.addAnsweredRows(&e)
 	case Delayed:
 		err = l.addDelayedLosses(&e)
 	case LabelRuns:
-		l.setRuns(e)
+		l.setEqualLabelRuns(e)
 	case History:
-		l.holdBack(e)
+		l.handleBackfill(e)
 	case Rivals:
 		l.setRivals(e.Names)
 	case Lacking:
-		l.setLacking(&e)
+		l.setMissingRequestColumns(&e)
 	case ByHand:
 		err = l.forceChampion(e, e.Kind+" by an operator: the gate's tests were skipped")
 	case Fallback:
@@ -228,7 +228,7 @@ func (l *Line) offer(e *Offer) error {
 	case v.Decision != tidemill.Published:
 		l.decide(e.Version, v.Decision, reason, checks)
 		if !e.Elsewhere && e.Version > l.s.Newest {
-			l.stopUpdates(e.Version)
+			l.stopLiveUpdates(e.Version)
 		}
 		return nil
 	case e.Elsewhere && e.Rival != "":
@@ -250,8 +250,8 @@ func (l *Line) offer(e *Offer) error {
 			return nil
 		}
 		if l.Trails(e) {
-			l.decide(e.Version, tidemill.Rejected, l.trailingReason(e), append(checks, l.predecessorCheck(e, Failed)))
-			l.stopUpdates(e.Version)
+			l.decide(e.Version, tidemill.Rejected, l.trailsPredecessorReason(e), append(checks, l.predecessorEvidence(e, Failed)))
+			l.stopLiveUpdates(e.Version)
 			return nil
 		}
 		if l.open != nil {
@@ -265,11 +265,11 @@ func (l *Line) offer(e *Offer) error {
 	l.dropUnusedCuts()
 	if e.Last && !l.s.Caught {
 		l.s.Caught = true
-		l.judgeWhole()
+		l.judgeOnWholeBacklog()
 	}
 	if l.s.Serves == byNewest && l.pending == nil {
 		routine := l.last != 0
-		l.publish(l.routineReason())
+		l.publish(l.routinePublishReason())
 		l.out[len(l.out)-1].Routine = routine
 	}
 	return nil
@@ -281,44 +281,44 @@ func (l *Line) Trails(e *Offer) bool {
 	return l.s.Newest != 0 && recentExcessLoss(e.Worse) >= trailLimit && !(e.Loss < e.Baseline) && maxRecentGain(e.Worse) < lostLimit
 }
 
-// updatable reports whether the newest champion record names the job's newest version, so that it may have live updates.
-func (l *Line) updatable() bool {
+// allowsLiveUpdates reports whether the newest champion record names the job's newest version, so that it may have live updates.
+func (l *Line) allowsLiveUpdates() bool {
 	s := &l.s
 	return s.Serves == byNewest && !s.ByHand && l.open == nil && l.last != 0 && l.last == s.Newest
 }
 
-// stopUpdates removes the champion's live updates, because they lead to a version that was rejected.
-func (l *Line) stopUpdates(rejected int64) {
+// stopLiveUpdates removes the champion's live updates, because they lead to a version that was rejected.
+func (l *Line) stopLiveUpdates(rejected int64) {
 	l.s.Held++
-	if l.s.Held == 1 && l.s.Caught && !l.s.Label.Stands && l.updatable() {
+	if l.s.Held == 1 && l.s.Caught && !l.s.Label.Stands && l.allowsLiveUpdates() {
 		l.publish("version " + formatThousands(rejected) + " was rejected, so this one serves without live updates until a newer one is accepted")
 	}
 }
 
-// announcePending records a takeover that happened while the initial backlog was scored. No client was served during
+// recordPendingTakeover records a takeover that happened while the initial backlog was scored. No client was served during
 // that time.
-func (l *Line) announcePending() {
+func (l *Line) recordPendingTakeover() {
 	switch {
 	case l.last == l.servingVersion() || l.s.ByHand:
 	case l.pending != nil:
 		l.emitTakeover(l.last, *l.pending)
 	default: // after a restart, the champion record is older than the state
-		l.emitTakeover(l.last, tidemill.Check{Name: CheckLine, Status: Passed, Detail: l.routineReason()})
+		l.emitTakeover(l.last, tidemill.Check{Name: CheckLine, Status: Passed, Detail: l.routinePublishReason()})
 	}
 	l.pending = nil
 }
 
-// judgeWhole lets the newest version serve if the job's versions beat the baseline and the champion in total over the
+// judgeOnWholeBacklog lets the newest version serve if the job's versions beat the baseline and the champion in total over the
 // initial backlog. The CUSUM tests forget earlier gains, so they alone would leave an old version serving after a few
 // bad rows at the end of a table.
 //
 // The two worst versions are left out of the total if most versions beat the baseline, and the newest one beats it on
 // the last rows. A burst of new labels gives the preceding version a high loss, but is no evidence against a version
 // that has learned the burst.
-func (l *Line) judgeWhole() {
+func (l *Line) judgeOnWholeBacklog() {
 	s := &l.s
-	l.reviewVeto()
-	if s.ByHand || s.Serves == byNewest || s.isVetoedByDelayedLoss(byNewest) || l.awaitsInputs(byNewest) || s.Judged < l.minJudged() || l.open == nil {
+	l.reviewVetoAfterBacklog()
+	if s.ByHand || s.Serves == byNewest || s.isVetoedByDelayedLoss(byNewest) || l.isBlockedByMissingColumns(byNewest) || s.Judged < l.minScoredRowsToServe() || l.open == nil {
 		return
 	}
 	p, lead, without := s.Parts, min(s.Whole[byConstant], s.Whole[s.Serves]), false
@@ -327,21 +327,21 @@ func (l *Line) judgeWhole() {
 		lead, without = lead-p.Worst[0]-p.Worst[1], true
 	}
 	if lead >= l.leastLimit {
-		check := l.wholeCheck(lead, without, p)
+		check := l.wholeBacklogEvidence(lead, without, p)
 		l.pending = &check
 		l.switchChampion(byNewest)
 	} else if l.cfg.Delay.Forever && s.Serves == byConstant {
-		l.judgeFrozen()
+		l.judgeWithInfiniteDelay()
 	}
 }
 
-// judgeFrozen handles a job with label.delay: forever, whose clients get a model that sees no new labels. It lets the
+// judgeWithInfiniteDelay handles a job with label.delay: forever, whose clients get a model that sees no new labels. It lets the
 // newest version serve if the served loss shows that the versions beat the baseline. The CUSUM tests are too strict for
 // such a job: their baseline learns from each row, while the baseline that clients would get could not.
-func (l *Line) judgeFrozen() {
+func (l *Line) judgeWithInfiniteDelay() {
 	m := l.s.Figures.Fresh.means()
 	if lead := l.Unit(m.Weight) * (m.Constant - m.Newest); lead >= l.leastLimit {
-		check := l.frozenCheck(lead, m)
+		check := l.infiniteDelayEvidence(lead, m)
 		l.pending = &check
 		l.switchChampion(byNewest)
 	}
@@ -386,12 +386,12 @@ func (l *Line) addChampionRecord(kind string, version, anchor int64, why string)
 // evidence lists the checks of the newest version. The mechanical checks are included only in its first decision.
 func (l *Line) evidence(status string) []tidemill.Check {
 	if l.open == nil {
-		return []tidemill.Check{l.lineCheck(status)}
+		return []tidemill.Check{l.lineLossEvidence(status)}
 	}
 	_, _, checks := Decide(withoutStatisticalTests(l.cfg.Gate), Facts{Mechanics: l.open.Mechanics})
-	checks = append(checks[:len(checks)-1], l.lineCheck(status))
+	checks = append(checks[:len(checks)-1], l.lineLossEvidence(status))
 	if len(l.open.Worse) > 0 {
-		checks = append(checks, l.predecessorCheck(l.open, Passed))
+		checks = append(checks, l.predecessorEvidence(l.open, Passed))
 	}
 	return checks
 }
@@ -409,7 +409,7 @@ func (l *Line) supersede(by int64) {
 		l.open = nil
 		return
 	}
-	l.decide(l.open.Version, tidemill.Superseded, "version "+formatThousands(by)+" arrived before the job had passed the gate: "+l.waitReason(), l.evidence(Missing))
+	l.decide(l.open.Version, tidemill.Superseded, "version "+formatThousands(by)+" arrived before the job had passed the gate: "+l.notServingReason(), l.evidence(Missing))
 	l.open = nil
 }
 
@@ -461,7 +461,7 @@ func (l *Line) endOperatorChoice(e Release) error {
 	l.restartChallengers()
 	if s.Newest == 0 {
 		why := e.Why + " (the gate decides again; this version serves until the job makes a better one)"
-		l.decide(s.Kept, tidemill.Published, why, []tidemill.Check{l.lineCheck(Missing)})
+		l.decide(s.Kept, tidemill.Published, why, []tidemill.Check{l.lineLossEvidence(Missing)})
 		// record the gate as the author, so that a restart does not treat this as a manual choice
 		l.addChampionRecord(KindTakeover, s.Kept, s.Kept, why)
 		l.out[len(l.out)-1].Decision.By = e.By
@@ -480,15 +480,15 @@ func (l *Line) endOperatorChoice(e Release) error {
 // decideRemaining decides on the waiting versions when no more rows will come.
 func (l *Line) decideRemaining() {
 	if !l.s.Caught {
-		l.judgeWhole()
-		l.announcePending()
+		l.judgeOnWholeBacklog()
+		l.recordPendingTakeover()
 	}
 	l.s.Caught = true
 	for _, c := range l.s.versionChallengers() {
-		l.decide(c.Version, tidemill.Held, "more labelled rows are needed: "+l.comparisonSummary(&c)+". `tidemill promote "+l.cfg.Model+"@"+formatThousands(c.Version)+" --why …` serves it anyway", []tidemill.Check{c.check(Missing, l.cfg.unit())})
+		l.decide(c.Version, tidemill.Held, "more labelled rows are needed: "+l.describeChallengerLoss(&c)+". `tidemill promote "+l.cfg.Model+"@"+formatThousands(c.Version)+" --why …` serves it anyway", []tidemill.Check{c.comparisonEvidence(Missing, l.cfg.lossUnit())})
 	}
 	if l.open != nil {
-		l.decide(l.open.Version, tidemill.Held, l.waitReason()+". `tidemill promote "+l.cfg.Model+"@"+formatThousands(l.open.Version)+" --why …` serves it anyway", l.evidence(Missing))
+		l.decide(l.open.Version, tidemill.Held, l.notServingReason()+". `tidemill promote "+l.cfg.Model+"@"+formatThousands(l.open.Version)+" --why …` serves it anyway", l.evidence(Missing))
 		l.open = nil
 	}
 }
@@ -498,10 +498,10 @@ func (l *Line) decideRemaining() {
 func (l *Line) Standings() []Standing {
 	var out []Standing
 	for _, c := range l.s.versionChallengers() {
-		out = append(out, Standing{Version: c.Version, Rows: c.Rows, Reason: "being compared with the champion: " + l.comparisonSummary(&c), Checks: []tidemill.Check{c.check(Missing, l.cfg.unit())}})
+		out = append(out, Standing{Version: c.Version, Rows: c.Rows, Reason: "being compared with the champion: " + l.describeChallengerLoss(&c), Checks: []tidemill.Check{c.comparisonEvidence(Missing, l.cfg.lossUnit())}})
 	}
 	if l.open != nil {
-		out = append(out, Standing{Version: l.open.Version, Rows: l.s.Judged, Reason: l.waitReason(), Checks: []tidemill.Check{l.lineCheck(Missing)}})
+		out = append(out, Standing{Version: l.open.Version, Rows: l.s.Judged, Reason: l.notServingReason(), Checks: []tidemill.Check{l.lineLossEvidence(Missing)}})
 	}
 	return out
 }
@@ -513,7 +513,7 @@ func (l *Line) Pending() (version int64, reason string) {
 	if l.s.Newest == 0 || l.s.Serves == byNewest || l.s.Serves == byKept && l.s.Kept == l.s.Newest {
 		return 0, ""
 	}
-	return l.s.Newest, l.waitReason()
+	return l.s.Newest, l.notServingReason()
 }
 
 // Watch implements Rule.
@@ -522,7 +522,7 @@ func (l *Line) Watch() string {
 		return l.stuckReason()
 	}
 	if l.s.History.Rows > 0 && !l.s.ByHand {
-		return l.historyReason()
+		return l.backfillReason()
 	}
 	return ""
 }

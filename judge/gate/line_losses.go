@@ -28,7 +28,7 @@ func (l *Line) addAnsweredRows(e *Answered) error {
 		l.s.Updated = e.Updated
 	}
 	for i := range n {
-		l.passOver(e, i)
+		l.addUnscoredLabels(e, i)
 		weight, prior := weightOf(e.Weights, i), float64(e.Prior[i])
 		if !(weight > 0) || !finite(weight) || !finite(prior) {
 			continue
@@ -40,7 +40,7 @@ func (l *Line) addAnsweredRows(e *Answered) error {
 		if e.Kept != nil {
 			loss[byKept] = nats(e.Kept[i])
 		}
-		if l.watchLabel(e, i) {
+		if l.detectStuckLabels(e, i) {
 			continue
 		}
 		l.addServedLoss(e, i, weight, prior, unit)
@@ -50,7 +50,7 @@ func (l *Line) addAnsweredRows(e *Answered) error {
 				l.tally.add(weight, loss[who]/unit, prior)
 			}
 			if e.Live && l.s.Serves != byConstant && (l.s.Serves != byKept || e.Kept != nil) {
-				l.addRecent(weight, loss[l.s.Serves]/unit, prior)
+				l.addChampionRecentLoss(weight, loss[l.s.Serves]/unit, prior)
 			}
 		}
 		if who := l.s.Serves; len(l.s.Challengers) > 0 && (who != byKept || e.Kept != nil) {
@@ -58,7 +58,7 @@ func (l *Line) addAnsweredRows(e *Answered) error {
 		}
 		l.addRowLosses(loss, weight, unit, e)
 	}
-	l.passOver(e, n)
+	l.addUnscoredLabels(e, n)
 	l.decideChallengers()
 	return nil
 }
@@ -99,8 +99,8 @@ func (l *Line) takeoverThreshold(a int) float64 {
 	return max(least, record)
 }
 
-// minJudged returns the number of rows that must be scored before a version serves.
-func (l *Line) minJudged() int64 {
+// minScoredRowsToServe returns the number of rows that must be scored before a version serves.
+func (l *Line) minScoredRowsToServe() int64 {
 	if l.cfg.Gate.MinExamples > defaultRows {
 		return l.cfg.Gate.MinExamples
 	}
@@ -134,13 +134,13 @@ func (l *Line) addRowLosses(loss [numPredictors]float64, weight, unit float64, e
 			continue
 		}
 		l.addExcessLoss(a, &loss, weight, unit)
-		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.takeoverThreshold(a) && s.Judged >= l.minJudged() && !s.isVetoedByDelayedLoss(a) && !l.awaitsInputs(a) {
+		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.takeoverThreshold(a) && s.Judged >= l.minScoredRowsToServe() && !s.isVetoedByDelayedLoss(a) && !l.isBlockedByMissingColumns(a) {
 			next, most = a, lost.Sum
 		}
 	}
 
 	if next != s.Serves && !s.ByHand {
-		was, evidence := l.servingVersion(), l.takeoverCheck(next)
+		was, evidence := l.servingVersion(), l.takeoverEvidence(next)
 		l.switchChampion(next)
 		if e.Live {
 			l.emitTakeover(was, evidence)
@@ -194,10 +194,10 @@ func (l *Line) addExcessLoss(a int, loss *[numPredictors]float64, weight, unit f
 func (l *Line) setAnchor(version int64) {
 	s := &l.s
 	if version != s.Kept {
-		s.Figures.Kept = newestRows{}
+		s.Figures.Kept = recentMeanLosses{}
 	}
 	s.Kept, s.Outside, s.Saved = version, false, Account{}
-	s.clearLost(byKept)
+	s.resetExcessLoss(byKept)
 	l.dropUnusedCuts()
 }
 
@@ -215,15 +215,15 @@ func (l *Line) switchChampion(who int) {
 		s.Record[byNewest], s.History = 0, backfillState{}
 	}
 	for a := range numPredictors {
-		s.clearLost(a)
+		s.resetExcessLoss(a)
 	}
 	s.Held = 0
 	s.Serves, s.High, s.Means = who, s.Record, lossVersusBaseline{}
 	l.now, l.past = lossVersusBaseline{}, lossVersusBaseline{}
 }
 
-// addRecent adds a row to the champion's recent loss.
-func (l *Line) addRecent(weight, own, constant float64) {
+// addChampionRecentLoss adds a row to the champion's recent loss.
+func (l *Line) addChampionRecentLoss(weight, own, constant float64) {
 	if l.now.Rows >= watchRows {
 		l.past, l.now = l.now, lossVersusBaseline{}
 	}

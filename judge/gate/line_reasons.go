@@ -21,27 +21,27 @@ func (l *Line) lossSummary() string {
 	if m.Rows == 0 {
 		return "no new rows have arrived yet"
 	}
-	u := l.cfg.unit()
+	u := l.cfg.lossUnit()
 	return fmt.Sprintf("%s %.4g over %s rows, each scored before the job trained on it%s; the baseline's constant prediction had %.4g",
-		u.Mean(), u.ConvertLoss(m.Newest), formatThousands(m.Rows), l.delayNote(), u.ConvertLoss(m.Constant))
+		u.Mean(), u.ConvertLoss(m.Newest), formatThousands(m.Rows), l.labelDelayCaveat(), u.ConvertLoss(m.Constant))
 }
 
-// delayNote returns a clause that marks a loss as measured without the job's label delay, or "" if the job has none.
-func (l *Line) delayNote() string {
+// labelDelayCaveat returns a clause that marks a loss as measured without the job's label delay, or "" if the job has none.
+func (l *Line) labelDelayCaveat() string {
 	if l.cfg.Delay.IsZero() {
 		return ""
 	}
 	return ", without the label delay"
 }
 
-// routineReason returns the reason for a version that serves because its predecessors have passed the gate.
-func (l *Line) routineReason() string {
+// routinePublishReason returns the reason for a version that serves because its predecessors have passed the gate.
+func (l *Line) routinePublishReason() string {
 	return "the job has passed the gate: " + l.lossSummary()
 }
 
-// takeoverCheck returns the evidence for replacing the champion by the given predictor: the number of rows on which the
+// takeoverEvidence returns the evidence for replacing the champion by the given predictor: the number of rows on which the
 // champion fell behind, and the losses on them. It is called before the takeover.
-func (l *Line) takeoverCheck(next int) tidemill.Check {
+func (l *Line) takeoverEvidence(next int) tidemill.Check {
 	s := &l.s
 	r, lead, limit := s.Stretch[next], s.Lost[next].Owed(), l.takeoverThreshold(next)
 	champion, other := l.predictorName(s.Serves), l.predictorName(next)
@@ -75,7 +75,7 @@ func (l *Line) takeoverCheck(next int) tidemill.Check {
 
 // describeLosses describes two mean losses.
 func (l *Line) describeLosses(loss, other float64) string {
-	u := l.cfg.unit()
+	u := l.cfg.lossUnit()
 	return fmt.Sprintf("%s %.4g against %.4g", u.Mean(), u.ConvertLoss(loss), u.ConvertLoss(other))
 }
 
@@ -84,8 +84,8 @@ func (l *Line) predictorName(who int) string {
 	return [numPredictors]string{"the constant baseline", "version " + formatThousands(l.s.Kept), "the newest versions"}[who]
 }
 
-// wholeCheck returns the evidence that the job's versions won in total over the initial backlog (see judgeWhole).
-func (l *Line) wholeCheck(lead float64, withoutWorst bool, p backlogLeads) tidemill.Check {
+// wholeBacklogEvidence returns the evidence that the job's versions won in total over the initial backlog (see judgeOnWholeBacklog).
+func (l *Line) wholeBacklogEvidence(lead float64, withoutWorst bool, p backlogLeads) tidemill.Check {
 	than := l.predictorName(byConstant)
 	if l.s.Serves == byKept {
 		than += " and " + l.predictorName(byKept)
@@ -98,9 +98,9 @@ func (l *Line) wholeCheck(lead float64, withoutWorst bool, p backlogLeads) tidem
 	return tidemill.Check{Name: CheckLine, Status: Passed, Detail: detail, Values: map[string]float64{"rows": float64(l.s.Judged), "nats": lead, "nats_needed": l.leastLimit}}
 }
 
-// frozenCheck returns the evidence that the versions of a job with label.delay: forever beat the baseline (see
-// judgeFrozen).
-func (l *Line) frozenCheck(lead float64, m lossVersusBaseline) tidemill.Check {
+// infiniteDelayEvidence returns the evidence that the versions of a job with label.delay: forever beat the baseline (see
+// judgeWithInfiniteDelay).
+func (l *Line) infiniteDelayEvidence(lead float64, m lossVersusBaseline) tidemill.Check {
 	return tidemill.Check{
 		Name: CheckLine, Status: Passed,
 		Detail: fmt.Sprintf("over the last %s scored rows, the job's versions did better than a constant baseline computed from the same training rows: %s, a total difference of %.1f nats (threshold %.1f)",
@@ -109,22 +109,22 @@ func (l *Line) frozenCheck(lead float64, m lossVersusBaseline) tidemill.Check {
 	}
 }
 
-// waitReason returns the reason why the newest version does not serve.
-func (l *Line) waitReason() string {
+// notServingReason returns the reason why the newest version does not serve.
+func (l *Line) notServingReason() string {
 	s := &l.s
 	switch {
 	case s.ByHand:
 		return fmt.Sprintf("version %d serves because an operator chose it; `tidemill promote %s --newest` returns to the newest version", s.Kept, l.cfg.Model)
 	case s.Label.Stands:
 		return l.stuckReason()
-	case l.awaitsInputs(byNewest):
-		return lackReason(s.Lacks, l.cfg.Model+" --newest")
+	case l.isBlockedByMissingColumns(byNewest):
+		return missingColumnsReason(s.Lacks, l.cfg.Model+" --newest")
 	case s.isVetoedByDelayedLoss(byNewest):
 		return l.vetoReason()
 	case s.Serves == byKept && l.incomparable:
 		return fmt.Sprintf("the serving version %d predicts another label or reads other columns, so the two cannot be compared", s.Kept)
-	case s.Judged < l.minJudged():
-		return fmt.Sprintf("%s labelled rows have been scored, and %s are needed", formatThousands(s.Judged), formatThousands(l.minJudged()))
+	case s.Judged < l.minScoredRowsToServe():
+		return fmt.Sprintf("%s labelled rows have been scored, and %s are needed", formatThousands(s.Judged), formatThousands(l.minScoredRowsToServe()))
 	}
 	limit, than := l.takeoverThreshold(byNewest), l.predictorName(s.Serves)
 	if s.Serves == byKept {
@@ -135,21 +135,21 @@ func (l *Line) waitReason() string {
 		return fmt.Sprintf("no evidence yet that the newest versions are better than %s (%s)", than, l.lossSummary())
 	}
 	why := fmt.Sprintf("over the last %s rows the newest versions have gained %.1f nats on %s; they need %.1f to serve", formatThousands(rows), lead, than, limit)
-	if lead < limit && rows >= l.minJudged() { // fewer rows say nothing about the rate
+	if lead < limit && rows >= l.minScoredRowsToServe() { // fewer rows say nothing about the rate
 		why += fmt.Sprintf(", which at this rate takes about %s more rows", formatThousands(roundUpTwoDigits(float64(rows)*(limit/lead-1))))
 	}
 	return why + " (" + l.lossSummary() + ")"
 }
 
-// trailingReason returns the reason for rejecting a version that trails its predecessor.
-func (l *Line) trailingReason(e *Offer) string {
-	u := l.cfg.unit()
+// trailsPredecessorReason returns the reason for rejecting a version that trails its predecessor.
+func (l *Line) trailsPredecessorReason(e *Offer) string {
+	u := l.cfg.lossUnit()
 	return fmt.Sprintf("failed the sanity check on the newest %s rows (which it may have been trained on): its %s is %.4g, while version %d has %.4g and the baseline %.4g, and it trails by %.0f nats (limit %d). It is probably broken or was trained on bad data",
 		formatThousands(int64(len(e.Worse))), u.Mean(), u.ConvertLoss(e.Loss), l.s.Newest, u.ConvertLoss(e.Before), u.ConvertLoss(e.Baseline), recentExcessLoss(e.Worse), trailLimit)
 }
 
-// lineCheck returns the losses of the job's versions since the last takeover, as evidence.
-func (l *Line) lineCheck(status string) tidemill.Check {
+// lineLossEvidence returns the losses of the job's versions since the last takeover, as evidence.
+func (l *Line) lineLossEvidence(status string) tidemill.Check {
 	m := &l.s.Means
 	c := tidemill.Check{Name: CheckLine, Status: status, Detail: l.lossSummary(), Values: map[string]float64{"rows": float64(m.Rows)}}
 	if m.Rows > 0 {
@@ -158,9 +158,9 @@ func (l *Line) lineCheck(status string) tidemill.Check {
 	return c
 }
 
-// predecessorCheck returns the comparison of a version with its predecessor, as evidence. The text omits the losses,
+// predecessorEvidence returns the comparison of a version with its predecessor, as evidence. The text omits the losses,
 // because they may be on trained rows and so do not measure quality.
-func (l *Line) predecessorCheck(e *Offer, status string) tidemill.Check {
+func (l *Line) predecessorEvidence(e *Offer, status string) tidemill.Check {
 	c := tidemill.Check{
 		Name: CheckPredecessor, Status: status, Values: map[string]float64{"rows": float64(len(e.Worse))},
 		Detail: fmt.Sprintf("sanity check on the newest %s rows (which it may have been trained on): it trails the previous version by %.1f nats (limit %d)",

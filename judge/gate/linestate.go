@@ -70,8 +70,8 @@ type parkedLossSums struct {
 	High    [numPredictors]float64              `json:"high"`
 }
 
-// clearLost restarts the sum of the champion's excess loss over one predictor.
-func (s *LineState) clearLost(against int) {
+// resetExcessLoss restarts the sum of the champion's excess loss over one predictor.
+func (s *LineState) resetExcessLoss(against int) {
 	s.Lost[against], s.Stretch[against] = Account{}, meanLossesSinceReset{}
 }
 

@@ -57,7 +57,7 @@ func (l *Line) decideRivalCopy(e *Offer, checks []tidemill.Check) {
 	first := !l.isRivalChampion(c)
 	c.Version, c.Cut = e.Version, e.Cut
 	if first {
-		l.takeOver(c, "rival "+e.Rival+" takes over: "+l.comparisonSummary(c), checks)
+		l.promoteChallenger(c, "rival "+e.Rival+" takes over: "+l.describeChallengerLoss(c), checks)
 		return
 	}
 	// The rival already serves, so the comparison of the model's own versions with it continues without a restart.
@@ -77,7 +77,7 @@ func (l *Line) RivalStanding(rival string) (serves bool, state string) {
 	case l.isRivalChampion(c):
 		return true, "serves as version " + formatThousands(c.Version)
 	default:
-		return false, l.comparisonSummary(c)
+		return false, l.describeChallengerLoss(c)
 	}
 }
 

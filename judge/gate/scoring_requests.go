@@ -43,7 +43,7 @@ func (b *Book) Wants() []Want {
 	want := func(version int64, role string, from func(p int) int64) {
 		w := Want{Version: version, Role: role, From: make(tidemill.Cut, b.cfg.Partitions)}
 		for p := range w.From {
-			w.From[p] = b.win.parts[p].unscoredFrom(version, from(p))
+			w.From[p] = b.win.parts[p].firstUnscoredOffset(version, from(p))
 		}
 		wants = append(wants, w)
 	}

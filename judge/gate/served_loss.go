@@ -20,43 +20,43 @@ const (
 
 // servedLossState holds the losses from which a Line computes the served loss.
 type servedLossState struct {
-	Fresh   newestRows `json:"fresh,omitzero"`   // losses of the newest versions, each on the rows that followed it
-	Delayed newestRows `json:"delayed,omitzero"` // losses at the label delay
-	Kept    newestRows `json:"kept,omitzero"`    // losses of the anchor
+	Fresh   recentMeanLosses `json:"fresh,omitzero"`   // losses of the newest versions, each on the rows that followed it
+	Delayed recentMeanLosses `json:"delayed,omitzero"` // losses at the label delay
+	Kept    recentMeanLosses `json:"kept,omitzero"`    // losses of the anchor
 }
 
-// newestRows has the mean losses of a predictor and the baseline on the newest rows.
-type newestRows struct {
+// recentMeanLosses has the mean losses of a predictor and the baseline on the newest rows.
+type recentMeanLosses struct {
 	Span float64 `json:"span,omitempty"` // number of stream rows that the scored rows so far represent
 	// finished blocks, oldest first; never modified in place, because earlier states share the slice
-	Closed []lossesPart `json:"closed,omitempty"`
-	Open   lossesPart   `json:"open,omitzero"`
+	Closed []recentLossBlock `json:"closed,omitempty"`
+	Open   recentLossBlock   `json:"open,omitzero"`
 }
 
-// lossesPart is a block of consecutive rows.
-type lossesPart struct {
+// recentLossBlock is a block of consecutive rows.
+type recentLossBlock struct {
 	lossVersusBaseline
 	Span float64 `json:"span,omitempty"`
 }
 
 // add adds a row that stands for stride rows of the stream.
-func (w *newestRows) add(weight, loss, constant, stride float64) {
+func (w *recentMeanLosses) add(weight, loss, constant, stride float64) {
 	w.Open.add(weight, loss, constant)
 	w.Span, w.Open.Span = w.Span+stride, w.Open.Span+stride
 	wanted := max(minReportRows, w.Span/figureShare)
 	if w.Open.Span*figureBlocks < wanted && w.Open.Rows*figureBlocks < maxFigureRows {
 		return
 	}
-	parts := slices.Concat(w.Closed, []lossesPart{w.Open})
+	parts := slices.Concat(w.Closed, []recentLossBlock{w.Open})
 	first, rows, span := len(parts), int64(0), 0.0
 	for first > 0 && rows < maxFigureRows && (rows < minReportRows || span+parts[first-1].Span/2 < wanted) {
 		first--
 		rows, span = rows+parts[first].Rows, span+parts[first].Span
 	}
-	w.Closed, w.Open = parts[first:], lossesPart{}
+	w.Closed, w.Open = parts[first:], recentLossBlock{}
 }
 
-func (w *newestRows) means() lossVersusBaseline {
+func (w *recentMeanLosses) means() lossVersusBaseline {
 	m := w.Open.lossVersusBaseline
 	for _, p := range w.Closed {
 		m.Rows += p.Rows

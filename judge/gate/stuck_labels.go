@@ -83,8 +83,8 @@ func (l *Line) otherLabelsProbability(loss float32) float64 {
 	return x
 }
 
-// watchLabel adds a scored row to the detector, and reports whether the labels are stuck.
-func (l *Line) watchLabel(e *Answered, row int) bool {
+// detectStuckLabels adds a scored row to the detector, and reports whether the labels are stuck.
+func (l *Line) detectStuckLabels(e *Answered, row int) bool {
 	b, loss := &l.s.Label, e.Newest[row]
 	b.add(e.Labels[row], l.s.Newest)
 	if e.Before != nil && b.Run > int64(row) { // the run began before these rows
@@ -95,18 +95,18 @@ func (l *Line) watchLabel(e *Answered, row int) bool {
 	}
 	b.Scored++
 	b.Surprise += (l.otherLabelsProbability(loss) - b.Surprise) / float64(b.Scored)
-	l.decideStuck(e.Live)
+	l.rollBackIfLabelsStuck(e.Live)
 	return b.Stands
 }
 
-// passOver gives the detector the labels that precede scored row i and were not scored.
-func (l *Line) passOver(e *Answered, i int) {
+// addUnscoredLabels gives the detector the labels that precede scored row i and were not scored.
+func (l *Line) addUnscoredLabels(e *Answered, i int) {
 	if e.Unscored == nil {
 		return
 	}
 	for _, label := range e.Unscored[i] {
 		l.s.Label.add(label, l.s.Newest)
-		l.decideStuck(e.Live)
+		l.rollBackIfLabelsStuck(e.Live)
 	}
 }
 
@@ -123,17 +123,17 @@ func (l *Line) BeforeRun() int64 {
 // event.
 func (l *Line) NeedsRuns() bool { return l.s.Label.Gaps && l.s.Label.justBecameStuck() }
 
-func (l *Line) setRuns(e LabelRuns) {
+func (l *Line) setEqualLabelRuns(e LabelRuns) {
 	b := &l.s.Label
 	if e.Run > 0 {
 		b.Run, b.Longest = e.Run, max(b.Longest, e.Longest)
 	}
 	b.Gaps = false
-	l.decideStuck(l.s.Caught)
+	l.rollBackIfLabelsStuck(l.s.Caught)
 }
 
-// decideStuck returns to the version from before the run if the labels have just become stuck.
-func (l *Line) decideStuck(live bool) {
+// rollBackIfLabelsStuck returns to the version from before the run if the labels have just become stuck.
+func (l *Line) rollBackIfLabelsStuck(live bool) {
 	s, b := &l.s, &l.s.Label
 	if b.Gaps || !b.justBecameStuck() {
 		return
@@ -146,14 +146,14 @@ func (l *Line) decideStuck(live bool) {
 			l.open = nil
 		}
 		s.Newest = b.Before
-		s.Delayed.unmarkAfter(s.Newest)
+		s.Delayed.dropScoringVersionsAfter(s.Newest)
 	}
 	if s.Kept > s.Newest && !s.ByHand {
 		l.setAnchor(s.Newest)
 	}
 	s.Lost, s.Stretch, s.Saved, s.High = [numPredictors]Account{}, [numPredictors]meanLossesSinceReset{}, Account{}, s.Record
 	// If the same version keeps serving, it still needs a new champion record, which removes its live updates.
-	if now := l.servingVersion(); now != 0 && (now != was || live && l.updatable()) {
+	if now := l.servingVersion(); now != 0 && (now != was || live && l.allowsLiveUpdates()) {
 		l.publish(l.stuckReason())
 	}
 }

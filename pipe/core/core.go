@@ -108,12 +108,12 @@ func (c *Core) Step(ev Event) (Effect, error) {
 	default:
 		return Effect{}, fmt.Errorf("unexpected event %d while appending part %d of %d: %w", ev.Kind, c.at, len(c.parts), tidemill.ErrInvalid)
 	}
-	return c.next(), nil
+	return c.nextAppend(), nil
 }
 
-// next returns an Append for the first rows of the chunk that the target lacks. If the target has them all, it advances
+// nextAppend returns an Append for the first rows of the chunk that the target lacks. If the target has them all, it advances
 // past the chunk.
-func (c *Core) next() Effect {
+func (c *Core) nextAppend() Effect {
 	for ; c.at < len(c.parts); c.at++ {
 		p := &c.parts[c.at]
 		if there, _ := slices.BinarySearch(p.Offsets, c.last[p.Target]); there < len(p.Offsets) {

@@ -212,9 +212,9 @@ func (c *Core) Step(ev *Event) []Effect {
 	c.out = c.out[:0]
 	switch ev.Kind {
 	case Assign:
-		c.assign(ev)
+		c.handleAssignment(ev)
 	case Restored:
-		c.restored(ev)
+		c.handleShardsRestored(ev)
 	case Pull:
 		if c.admitRequest(ev) {
 			c.pull(ev)
@@ -226,7 +226,7 @@ func (c *Core) Step(ev *Event) []Effect {
 	case Fence:
 		c.fence(ev)
 	case Snapshot:
-		c.snapshot(ev)
+		c.handleSnapshotRequest(ev)
 	case Adopt:
 		c.startShardCopy(ev)
 	case Settle:
@@ -238,7 +238,7 @@ func (c *Core) Step(ev *Event) []Effect {
 	case Copy:
 		c.serveShardCopy(ev)
 	case CopyRest:
-		c.giveRest(ev)
+		c.sendFinalShardChanges(ev)
 	case Changes:
 		c.handleDeltaRequest(ev)
 	}
@@ -269,7 +269,7 @@ func (c *Core) refuse(id uint64, kind error, format string, args ...any) {
 	c.emit(Effect{Kind: Refuse, ID: id, Err: fmt.Errorf("ps: "+format+": %w", append(args, kind)...)})
 }
 
-func (c *Core) assign(ev *Event) {
+func (c *Core) handleAssignment(ev *Event) {
 	if ev.Generation < c.generation {
 		return
 	}
@@ -320,7 +320,7 @@ func (c *Core) assign(ev *Event) {
 	}
 }
 
-func (c *Core) restored(ev *Event) {
+func (c *Core) handleShardsRestored(ev *Event) {
 	if ev.Generation != c.generation || c.ready || !slices.Contains(c.shards, true) {
 		return
 	}
@@ -434,8 +434,8 @@ func (c *Core) canServePull(w waitingPull) bool {
 // afterPushesApplied is called after pushes have been applied. It answers the snapshot request, the delta request and the pulls
 // that were waiting for these pushes.
 func (c *Core) afterPushesApplied() {
-	c.finishSnapshot()
-	c.finishDelta()
+	c.captureSnapshotIfDue()
+	c.captureDeltaIfDue()
 	keep := c.waiting[:0]
 	for _, w := range c.waiting {
 		if c.canServePull(w) {
@@ -552,7 +552,7 @@ func (c *Core) fence(ev *Event) {
 	c.emit(Effect{Kind: Fenced, ID: ev.ID, Held: h})
 }
 
-func (c *Core) snapshot(ev *Event) {
+func (c *Core) handleSnapshotRequest(ev *Event) {
 	if !c.isCurrent(ev) {
 		return
 	}
@@ -561,11 +561,11 @@ func (c *Core) snapshot(ev *Event) {
 	}
 	e := *ev
 	c.pendingSnapshot = &e
-	c.finishSnapshot()
+	c.captureSnapshotIfDue()
 }
 
-// finishSnapshot emits the Capture effect for the waiting snapshot request once its round or cut is reached.
-func (c *Core) finishSnapshot() {
+// captureSnapshotIfDue emits the Capture effect for the waiting snapshot request once its round or cut is reached.
+func (c *Core) captureSnapshotIfDue() {
 	ev := c.pendingSnapshot
 	if ev == nil {
 		return

@@ -28,11 +28,11 @@ func (c *Core) handleDeltaRequest(ev *Event) {
 	}
 	e := *ev
 	c.deltas.pending = &e
-	c.finishDelta()
+	c.captureDeltaIfDue()
 }
 
-// finishDelta answers the waiting delta request once its round or cut is reached.
-func (c *Core) finishDelta() {
+// captureDeltaIfDue answers the waiting delta request once its round or cut is reached.
+func (c *Core) captureDeltaIfDue() {
 	ev := c.deltas.pending
 	if ev == nil {
 		return

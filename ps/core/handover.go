@@ -111,8 +111,8 @@ func (c *Core) serveShardCopy(ev *Event) {
 	c.emit(Effect{Kind: Give, ID: ev.ID, Shard: ev.Shard, Copy: c.copies, Whole: ev.Copy == 0})
 }
 
-// giveRest answers a server that needs only the final changes and the ledger to take over a shard.
-func (c *Core) giveRest(ev *Event) {
+// sendFinalShardChanges answers a server that needs only the final changes and the ledger to take over a shard.
+func (c *Core) sendFinalShardChanges(ev *Event) {
 	if !c.isCurrent(ev) || !c.owns(ev) {
 		return
 	}
@@ -217,7 +217,7 @@ func (c *Core) applyShardMap(ev *Event) {
 				continue
 			}
 			if !c.ready {
-				c.takeOver(in.ledger)
+				c.adoptLedger(in.ledger)
 			}
 			delete(c.in, s)
 			c.emit(Effect{Kind: Install, Shard: s, Whole: !c.basis.matchesLedger(in.ledger)})
@@ -243,8 +243,8 @@ func (c *Core) matchesLedger(l *wire.Ledger) bool {
 		slices.EqualFunc(c.ledger, l.Marks, func(a ledgerEntry, b wire.LedgerEntry) bool { return a.next == b.Next })
 }
 
-// takeOver adopts the ledger that arrived with this server's first shard.
-func (c *Core) takeOver(l *wire.Ledger) {
+// adoptLedger adopts the ledger that arrived with this server's first shard.
+func (c *Core) adoptLedger(l *wire.Ledger) {
 	c.round, c.examples, c.ready = l.Round, l.Examples, true
 	c.basis.committed, c.basis.tried = l.Committed, l.Tried
 	c.ledger = c.ledger[:0]

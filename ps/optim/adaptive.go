@@ -22,9 +22,9 @@ type Adagrad struct {
 	Memory  float32 // number of a row's recent updates that count, ≥ 2; 0 means all updates
 }
 
-var adagrad = kind{name: tidemill.Adagrad, keys: []string{"lr", "initial", "epsilon", "memory", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
+var adagrad = optimizerKind{name: tidemill.Adagrad, keys: []string{"lr", "initial", "epsilon", "memory", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
 	return Adagrad{
-		LR: p.rate(DefaultAdagradRate), Initial: p.valueInRange("initial", p.c.Initial, DefaultInitial, 1e-20, 1e20),
+		LR: p.learningRate(DefaultAdagradRate), Initial: p.valueInRange("initial", p.c.Initial, DefaultInitial, 1e-20, 1e20),
 		Epsilon: p.epsilon(DefaultAdagradEpsilon), L2: p.penalty("l2", p.c.L2), Memory: p.memory(),
 	}
 }}
@@ -55,7 +55,7 @@ func (r Adagrad) update(scale float32) (kernel.Update, kernel.Hyperparams) {
 	if r.Memory > 0 {
 		return r.asRMSProp().update(scale)
 	}
-	return kernel.AdagradUpdate, kernel.Hyperparams{clip(r.LR * scale), r.L2, r.Epsilon}
+	return kernel.AdagradUpdate, kernel.Hyperparams{clipToFinite(r.LR * scale), r.L2, r.Epsilon}
 }
 
 func (r Adagrad) apply(level kernel.Level, w, state, g []float32, scale float32) {
@@ -68,11 +68,11 @@ func (r Adagrad) apply(level kernel.Level, w, state, g []float32, scale float32)
 	eta := h[0]
 	for i := level.Update(u, w, state, nil, g, &h); i < len(w); i++ {
 		x := w[i]
-		d := clip(g[i] + float32(r.L2*x))
-		n := clip(state[i] + float32(d*d))
+		d := clipToFinite(g[i] + float32(r.L2*x))
+		n := clipToFinite(state[i] + float32(d*d))
 		state[i] = n
-		q := clip(d / (sqrt(n) + r.Epsilon))
-		w[i] = clip(x - float32(eta*q))
+		q := clipToFinite(d / (sqrt(n) + r.Epsilon))
+		w[i] = clipToFinite(x - float32(eta*q))
 	}
 }
 
@@ -87,8 +87,8 @@ type RMSProp struct {
 	L2      float32 // L2 penalty, ≥ 0; 0 by default
 }
 
-var rmsprop = kind{name: tidemill.RMSProp, keys: []string{"lr", "rho", "epsilon", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
-	return RMSProp{LR: p.rate(DefaultRMSPropRate), Rho: p.fraction("rho", p.c.Rho, DefaultRho), Epsilon: p.epsilon(DefaultEpsilon), L2: p.penalty("l2", p.c.L2)}
+var rmsprop = optimizerKind{name: tidemill.RMSProp, keys: []string{"lr", "rho", "epsilon", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
+	return RMSProp{LR: p.learningRate(DefaultRMSPropRate), Rho: p.fraction("rho", p.c.Rho, DefaultRho), Epsilon: p.epsilon(DefaultEpsilon), L2: p.penalty("l2", p.c.L2)}
 }}
 
 func (r RMSProp) StateLen(dim int) int    { return dim }
@@ -99,7 +99,7 @@ func (r RMSProp) Apply(w, state, g []float32, scale float32) {
 }
 
 func (r RMSProp) update(scale float32) (kernel.Update, kernel.Hyperparams) {
-	return kernel.RMSPropUpdate, kernel.Hyperparams{clip(r.LR * scale), r.L2, r.Epsilon, r.Rho, 1 - r.Rho}
+	return kernel.RMSPropUpdate, kernel.Hyperparams{clipToFinite(r.LR * scale), r.L2, r.Epsilon, r.Rho, 1 - r.Rho}
 }
 
 func (r RMSProp) apply(level kernel.Level, w, state, g []float32, scale float32) {
@@ -108,11 +108,11 @@ func (r RMSProp) apply(level kernel.Level, w, state, g []float32, scale float32)
 	eta, rest := h[0], h[4]
 	for i := level.Update(u, w, state, nil, g, &h); i < len(w); i++ {
 		x := w[i]
-		d := clip(g[i] + float32(r.L2*x))
-		n := clipAndFlushDenormal(float32(r.Rho*state[i]) + float32(rest*clip(float32(d*d))))
+		d := clipToFinite(g[i] + float32(r.L2*x))
+		n := clipAndFlushDenormal(float32(r.Rho*state[i]) + float32(rest*clipToFinite(float32(d*d))))
 		state[i] = n
-		q := clip(d / (sqrt(n) + r.Epsilon))
-		w[i] = clip(x - float32(eta*q))
+		q := clipToFinite(d / (sqrt(n) + r.Epsilon))
+		w[i] = clipToFinite(x - float32(eta*q))
 	}
 }
 
@@ -131,9 +131,9 @@ type Adam struct {
 	L2      float32 // L2 penalty, ≥ 0; 0 by default
 }
 
-var adam = kind{name: tidemill.Adam, keys: []string{"lr", "beta1", "beta2", "epsilon", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
+var adam = optimizerKind{name: tidemill.Adam, keys: []string{"lr", "beta1", "beta2", "epsilon", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
 	return Adam{
-		LR: p.rate(DefaultAdamRate), Beta1: p.fraction("beta1", p.c.Beta1, DefaultBeta1), Beta2: p.fraction("beta2", p.c.Beta2, DefaultBeta2),
+		LR: p.learningRate(DefaultAdamRate), Beta1: p.fraction("beta1", p.c.Beta1, DefaultBeta1), Beta2: p.fraction("beta2", p.c.Beta2, DefaultBeta2),
 		Epsilon: p.epsilon(DefaultEpsilon), L2: p.penalty("l2", p.c.L2),
 	}
 }}
@@ -155,16 +155,16 @@ func (r Adam) apply(level kernel.Level, w, state, g []float32, scale float32) {
 	// was used for the moments.
 	c1 := float32(1 / oneMinusPower(float64(r.Beta1), uint32(t)))
 	c2 := float32(1 / oneMinusPower(float64(r.Beta2), uint32(t)))
-	eta := clip(r.LR * scale)
+	eta := clipToFinite(r.LR * scale)
 	rest1, rest2 := 1-r.Beta1, 1-r.Beta2
 	for i := level.Update(kernel.AdamUpdate, w, m, v, g, &kernel.Hyperparams{eta, r.L2, r.Epsilon, r.Beta1, rest1, r.Beta2, rest2, c1, c2}); i < len(w); i++ {
 		x := w[i]
-		d := clip(g[i] + float32(r.L2*x))
+		d := clipToFinite(g[i] + float32(r.L2*x))
 		mi := clipAndFlushDenormal(float32(r.Beta1*m[i]) + float32(rest1*d))
-		vi := clipAndFlushDenormal(float32(r.Beta2*v[i]) + float32(rest2*clip(float32(d*d))))
+		vi := clipAndFlushDenormal(float32(r.Beta2*v[i]) + float32(rest2*clipToFinite(float32(d*d))))
 		m[i], v[i] = mi, vi
-		q := clip(clip(mi*c1) / (sqrt(clip(vi*c2)) + r.Epsilon))
-		w[i] = clip(x - float32(eta*q))
+		q := clipToFinite(clipToFinite(mi*c1) / (sqrt(clipToFinite(vi*c2)) + r.Epsilon))
+		w[i] = clipToFinite(x - float32(eta*q))
 	}
 }
 

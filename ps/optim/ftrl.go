@@ -22,7 +22,7 @@ type FTRL struct {
 	L2    float32 // L2 penalty, ≥ 0; 0 by default
 }
 
-var ftrl = kind{name: tidemill.FTRL, keys: []string{"alpha", "lr", "beta", "l1", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
+var ftrl = optimizerKind{name: tidemill.FTRL, keys: []string{"alpha", "lr", "beta", "l1", "l2"}, scales: true, rule: func(p *paramValidator) Rule {
 	alpha := p.c.Alpha
 	if alpha == 0 {
 		alpha = p.c.LR
@@ -46,9 +46,9 @@ func (r FTRL) Init(state, w []float32) {
 	for i, x := range w {
 		switch {
 		case x > 0:
-			z[i] = clip(-float32(x*d) - r.L1)
+			z[i] = clipToFinite(-float32(x*d) - r.L1)
 		case x < 0:
-			z[i] = clip(-float32(x*d) + r.L1)
+			z[i] = clipToFinite(-float32(x*d) + r.L1)
 		default:
 			z[i] = 0
 		}
@@ -71,17 +71,17 @@ func (r FTRL) apply(level kernel.Level, w, state, g []float32, scale float32) {
 			continue
 		}
 		old := sqrt(n[i])
-		ni := clip(n[i] + float32(gi*gi))
+		ni := clipToFinite(n[i] + float32(gi*gi))
 		root := sqrt(ni)
-		sigma := clip((root - old) / r.Alpha)
-		zi := clip(clip(z[i]+clip(scale*gi)) - clip(sigma*w[i]))
+		sigma := clipToFinite((root - old) / r.Alpha)
+		zi := clipToFinite(clipToFinite(z[i]+clipToFinite(scale*gi)) - clipToFinite(sigma*w[i]))
 		z[i], n[i] = zi, ni
-		d := clip((r.Beta+root)/r.Alpha + r.L2)
+		d := clipToFinite((r.Beta+root)/r.Alpha + r.L2)
 		switch {
 		case zi > r.L1:
-			w[i] = clip(-(zi - r.L1) / d)
+			w[i] = clipToFinite(-(zi - r.L1) / d)
 		case zi < -r.L1:
-			w[i] = clip(-(zi + r.L1) / d)
+			w[i] = clipToFinite(-(zi + r.L1) / d)
 		case zi != zi:
 			w[i] = zi
 		default:

@@ -28,7 +28,7 @@ func TestLevelsHaveTheSameBits(t *testing.T) {
 		seed := rapid.Uint64().Draw(t, "seed")
 		wild := rapid.Bool().Draw(t, "wild")
 		var rows [][]float32
-		for _, level := range kernel.Levels() {
+		for _, level := range kernel.SupportedLevels() {
 			r := rand.New(rand.NewPCG(seed, 0))
 			draw := func(v []float32) {
 				for i := range v {
@@ -59,7 +59,7 @@ func TestLevelsHaveTheSameBits(t *testing.T) {
 		for l, row := range rows[1:] {
 			for i, v := range row {
 				if want := rows[0][i]; math.Float32bits(v) != math.Float32bits(want) && (v == v || want == want) {
-					t.Fatalf("%#v at %v, dim %d: value %d of weights, guard, state, guard is %v, plain Go has %v", rule, kernel.Levels()[l+1], dim, i, v, want)
+					t.Fatalf("%#v at %v, dim %d: value %d of weights, guard, state, guard is %v, plain Go has %v", rule, kernel.SupportedLevels()[l+1], dim, i, v, want)
 				}
 			}
 		}
@@ -97,7 +97,7 @@ func TestRowsTogetherAsOneByOne(t *testing.T) {
 				rule.apply(kernel.Generic, row[:dim], row[dim:dim+state], g, 0.5)
 			}
 		}
-		for _, level := range kernel.Levels() {
+		for _, level := range kernel.SupportedLevels() {
 			got := slices.Clone(begin)
 			rows, gradients := make([]*float32, n), make([]*float32, n)
 			for i := range rows {
@@ -123,7 +123,7 @@ func BenchmarkApplyByLevel(b *testing.B) {
 	}
 	for _, rule := range rules {
 		for _, dim := range []int{1, 4, 17, 64, 1024} {
-			for _, level := range kernel.Levels() {
+			for _, level := range kernel.SupportedLevels() {
 				b.Run(fmt.Sprintf("%T/dim=%d/level=%v", rule, dim, level), func(b *testing.B) {
 					// Cycle through several rows. Updating the same row again would stall on the previous write.
 					const rows = 64

@@ -34,7 +34,7 @@ func ApplyRows(r Rule, rows, grads []*float32, dim int, scale float32) {
 
 func applyRows(level kernel.Level, r Rule, rows, grads []*float32, dim int, scale float32) {
 	if a, ok := r.(uniformRule); ok {
-		if u, h := a.update(scale); level.UpdateRows(u, rows, grads, dim, &h) {
+		if u, h := a.update(scale); level.ApplyOptimizerToRows(u, rows, grads, dim, &h) {
 			return
 		}
 	}
@@ -71,8 +71,8 @@ const (
 	DefaultEpsilon        = 1e-8 // used by RMSProp and Adam
 )
 
-// kind describes an optimizer that a spec can name.
-type kind struct {
+// optimizerKind describes an optimizer that a spec can name.
+type optimizerKind struct {
 	name string
 	keys []string // spec keys of the optimizer's hyper-parameters
 	// The field scales is true if the optimizer's step size does not grow with the gradient. Such an optimizer is given
@@ -83,7 +83,7 @@ type kind struct {
 }
 
 // kinds returns all optimizers. Each is defined next to its Rule type.
-func kinds() []kind { return []kind{sgd, momentum, adagrad, rmsprop, adam, ftrl} }
+func kinds() []optimizerKind { return []optimizerKind{sgd, momentum, adagrad, rmsprop, adam, ftrl} }
 
 // Kinds returns the names of all optimizers.
 func Kinds() []string {
@@ -94,10 +94,10 @@ func Kinds() []string {
 	return names
 }
 
-func kindOf(name string) (kind, bool) {
-	at := slices.IndexFunc(kinds(), func(k kind) bool { return k.name == name })
+func kindOf(name string) (optimizerKind, bool) {
+	at := slices.IndexFunc(kinds(), func(k optimizerKind) bool { return k.name == name })
 	if at < 0 {
-		return kind{}, false
+		return optimizerKind{}, false
 	}
 	return kinds()[at], true
 }
@@ -210,7 +210,7 @@ func (p *paramValidator) valueInRange(name string, v, def, lo, hi float64) float
 	return float32(v)
 }
 
-func (p *paramValidator) rate(def float64) float32 {
+func (p *paramValidator) learningRate(def float64) float32 {
 	return p.valueInRange("lr", p.c.LR, def, 1e-12, 1e6)
 }
 
@@ -244,8 +244,8 @@ func (p *paramValidator) penalty(name string, v float64) float32 {
 	return float32(v)
 }
 
-// clip returns x, with ±Inf replaced by the largest finite float32 of the same sign. NaN stays NaN.
-func clip(x float32) float32 {
+// clipToFinite returns x, with ±Inf replaced by the largest finite float32 of the same sign. NaN stays NaN.
+func clipToFinite(x float32) float32 {
 	if x > math.MaxFloat32 {
 		return math.MaxFloat32
 	}
@@ -261,7 +261,7 @@ func clipAndFlushDenormal(x float32) float32 {
 	if x < 0x1p-126 && x > -0x1p-126 {
 		return 0
 	}
-	return clip(x)
+	return clipToFinite(x)
 }
 
 func sqrt(x float32) float32 { return float32(math.Sqrt(float64(x))) }

@@ -26,7 +26,7 @@ func (r Tally) Init(state, w []float32) {}
 func (r Tally) Apply(w, state, g []float32, _ float32) {
 	checkLengths(r, w, state, g)
 	for i, x := range g {
-		w[i] = clip(w[i] + x)
+		w[i] = clipToFinite(w[i] + x)
 	}
 	r.rescaleOverLimit(w)
 }
@@ -36,7 +36,7 @@ func (r Tally) applyRows(rows, grads []*float32, dim int) {
 	for k, row := range rows {
 		w := kernel.SliceAt(row, dim)
 		for i, x := range kernel.SliceAt(grads[k], dim) {
-			w[i] = clip(w[i] + x)
+			w[i] = clipToFinite(w[i] + x)
 		}
 		if dim > r.Size || !(w[0] <= r.Memory) {
 			r.rescaleOverLimit(w)

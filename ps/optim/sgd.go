@@ -16,8 +16,8 @@ type SGD struct {
 	L2 float32 // L2 penalty, ≥ 0; 0 by default
 }
 
-var sgd = kind{name: tidemill.SGD, keys: []string{"lr", "l2"}, rule: func(p *paramValidator) Rule {
-	return SGD{LR: p.rate(DefaultSGDRate), L2: p.penalty("l2", p.c.L2)}
+var sgd = optimizerKind{name: tidemill.SGD, keys: []string{"lr", "l2"}, rule: func(p *paramValidator) Rule {
+	return SGD{LR: p.learningRate(DefaultSGDRate), L2: p.penalty("l2", p.c.L2)}
 }}
 
 func (r SGD) StateLen(int) int        { return 0 }
@@ -26,7 +26,7 @@ func (r SGD) Init(state, w []float32) {}
 func (r SGD) Apply(w, state, g []float32, scale float32) { r.apply(kernel.Best(), w, state, g, scale) }
 
 func (r SGD) update(scale float32) (kernel.Update, kernel.Hyperparams) {
-	return kernel.SGDUpdate, kernel.Hyperparams{clip(r.LR * scale), r.L2}
+	return kernel.SGDUpdate, kernel.Hyperparams{clipToFinite(r.LR * scale), r.L2}
 }
 
 func (r SGD) apply(level kernel.Level, w, state, g []float32, scale float32) {
@@ -35,8 +35,8 @@ func (r SGD) apply(level kernel.Level, w, state, g []float32, scale float32) {
 	eta := h[0]
 	for i := level.Update(u, w, nil, nil, g, &h); i < len(w); i++ {
 		x := w[i]
-		d := clip(g[i] + float32(r.L2*x))
-		w[i] = clip(x - float32(eta*d))
+		d := clipToFinite(g[i] + float32(r.L2*x))
+		w[i] = clipToFinite(x - float32(eta*d))
 	}
 }
 
@@ -50,8 +50,8 @@ type Momentum struct {
 	L2       float32 // L2 penalty, ≥ 0; 0 by default
 }
 
-var momentum = kind{name: tidemill.Momentum, keys: []string{"lr", "momentum", "l2"}, rule: func(p *paramValidator) Rule {
-	return Momentum{LR: p.rate(DefaultMomentumRate), Momentum: p.fraction("momentum", p.c.Momentum, DefaultMomentum), L2: p.penalty("l2", p.c.L2)}
+var momentum = optimizerKind{name: tidemill.Momentum, keys: []string{"lr", "momentum", "l2"}, rule: func(p *paramValidator) Rule {
+	return Momentum{LR: p.learningRate(DefaultMomentumRate), Momentum: p.fraction("momentum", p.c.Momentum, DefaultMomentum), L2: p.penalty("l2", p.c.L2)}
 }}
 
 func (r Momentum) StateLen(dim int) int    { return dim }
@@ -62,7 +62,7 @@ func (r Momentum) Apply(w, state, g []float32, scale float32) {
 }
 
 func (r Momentum) update(scale float32) (kernel.Update, kernel.Hyperparams) {
-	return kernel.MomentumUpdate, kernel.Hyperparams{clip(r.LR * scale), r.L2, r.Momentum}
+	return kernel.MomentumUpdate, kernel.Hyperparams{clipToFinite(r.LR * scale), r.L2, r.Momentum}
 }
 
 func (r Momentum) apply(level kernel.Level, w, state, g []float32, scale float32) {
@@ -71,9 +71,9 @@ func (r Momentum) apply(level kernel.Level, w, state, g []float32, scale float32
 	eta := h[0]
 	for i := level.Update(u, w, state, nil, g, &h); i < len(w); i++ {
 		x := w[i]
-		d := clip(g[i] + float32(r.L2*x))
+		d := clipToFinite(g[i] + float32(r.L2*x))
 		v := clipAndFlushDenormal(float32(r.Momentum*state[i]) + d)
 		state[i] = v
-		w[i] = clip(x - float32(eta*v))
+		w[i] = clipToFinite(x - float32(eta*v))
 	}
 }

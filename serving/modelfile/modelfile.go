@@ -104,7 +104,7 @@ func (m *Model) Predict(ctx context.Context, rows ...Row) ([][]float64, error) {
 // Quantiles returns the quantiles of the label at the given levels for each row, for a regression by architecture auto.
 // They are NaN if the model was trained on too few rows. The rows are as for Replay.
 func (m *Model) Quantiles(ctx context.Context, levels []float64, rows ...Row) ([][]float64, error) {
-	names, err := predict.QuantileOutputs(levels)
+	names, err := predict.QuantileOutputNames(levels)
 	if err != nil {
 		return nil, err
 	}

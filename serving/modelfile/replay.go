@@ -38,7 +38,7 @@ func (m *Model) replay(ctx context.Context, rows []Row, quantiles []string) ([][
 	defer batch.Release()
 	table := evaluator.Table{Name: "the input", Schema: batch.Schema(), Scan: func(_ context.Context, f evaluator.Visitor) error { return f(batch) }}
 	r := evaluator.Replay{Spec: m.spec, Schema: m.schema}
-	err = r.AllRows(ctx, table, func(with arrow.RecordBatch) error {
+	err = r.ReplayAllTableRows(ctx, table, func(with arrow.RecordBatch) error {
 		for c, f := range with.Schema().Fields() {
 			// The loop skips the columns that the caller supplied, which already have a value for every row.
 			for i := 0; i < int(with.NumRows()) && len(columns[f.Name]) < len(rows); i++ {
@@ -60,18 +60,18 @@ func (m *Model) buildTopicBatch(columns map[string][]any, rows int) (arrow.Recor
 	for i := range fields {
 		fields[i].Nullable = true
 	}
-	records, err := file.NewRecords(file.JSONL, arrow.NewSchema(fields, nil), nil)
+	records, err := file.NewRecordParser(file.JSONL, arrow.NewSchema(fields, nil), nil)
 	if err != nil {
 		return nil, err
 	}
 	defer records.Release()
 	for i, f := range fields {
-		records.SetZone(i, feature.TimeConversion(m.spec, f))
+		records.SetTimestampZone(i, feature.TimeConversion(m.spec, f))
 	}
 	for i := range rows {
 		row := map[string]any{}
 		for _, f := range fields {
-			row[f.Name] = inUnit(columns[f.Name][i], f.Type)
+			row[f.Name] = truncateTimeToUnit(columns[f.Name][i], f.Type)
 		}
 		text, err := json.Marshal(row)
 		if err == nil {
@@ -84,8 +84,8 @@ func (m *Model) buildTopicBatch(columns map[string][]any, rows int) (arrow.Recor
 	return records.Take(), nil
 }
 
-// inUnit returns a value with the precision of type t, if it is a time.
-func inUnit(value any, t arrow.DataType) any {
+// truncateTimeToUnit returns a value with the precision of type t, if it is a time.
+func truncateTimeToUnit(value any, t arrow.DataType) any {
 	if at, ok := value.(time.Time); ok {
 		switch t := t.(type) {
 		case *arrow.TimestampType:

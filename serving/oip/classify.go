@@ -20,8 +20,8 @@ type inferResult struct {
 	fresh   bool // include the version's creation time and watermark in the response
 }
 
-// names returns the names of the answer's outputs, in order.
-func (r *inferResult) names() []string {
+// outputNames returns the names of the answer's outputs, in order.
+func (r *inferResult) outputNames() []string {
 	if r.outputs != nil {
 		return r.outputs
 	}
@@ -53,9 +53,9 @@ func (r *inferResult) shape() []int64 {
 	return []int64{int64(r.Rows), int64(r.Outputs)}
 }
 
-// classify replaces the predictions with each row's most likely classes, in Triton's format: strings
+// replaceWithTopClasses replaces the predictions with each row's most likely classes, in Triton's format: strings
 // "score:index:label", the most likely first.
-func (r *inferResult) classify(most int) error {
+func (r *inferResult) replaceWithTopClasses(most int) error {
 	names := r.Classes
 	if names == nil {
 		return tidemill.Invalid("the parameter classification is set, but model %s predicts a number, not classes", "leave it out", r.Model)
@@ -87,8 +87,8 @@ func (r *inferResult) datatype() string {
 	return r.Datatype()
 }
 
-// raw returns the prediction tensor in binary form.
-func (r *inferResult) raw() []byte {
+// rawPredictions returns the prediction tensor in binary form.
+func (r *inferResult) rawPredictions() []byte {
 	var b []byte
 	if r.labels == nil && r.Offset == 0 {
 		return rawFloat32(r.Values)
@@ -102,9 +102,9 @@ func (r *inferResult) raw() []byte {
 	return b
 }
 
-// takeOutput validates and applies a parameter of a requested output. It rejects unsupported parameters that would
+// applyOutputParameter validates and applies a parameter of a requested output. It rejects unsupported parameters that would
 // change the response.
-func (r *request) takeOutput(name string, p parameter) error {
+func (r *request) applyOutputParameter(name string, p parameter) error {
 	switch name {
 	case paramClasses:
 		if p.kind != 'i' || p.i < 0 {

@@ -49,9 +49,9 @@ func infer(srv any, ctx context.Context, dec func(any) error, interceptor grpc.U
 	if err := dec(&in); err != nil {
 		return nil, err
 	}
-	q, _ := g.fastRequests.Get().(*fastRequest)
+	q, _ := g.fastRequests.Get().(*fastRequestDecoder)
 	if q == nil {
-		q = new(fastRequest)
+		q = new(fastRequestDecoder)
 	}
 	defer g.fastRequests.Put(q)
 	handle := func(ctx context.Context, _ any) (any, error) { return g.answerFast(ctx, &q.req) }
@@ -74,9 +74,9 @@ func (g *grpcService) answerFast(ctx context.Context, r *request) (any, error) {
 		return nil, err
 	}
 	if a.parameters() != nil || len(a.Made) > 0 {
-		return toProto(a, r.call.ID, true)
+		return responseToProto(a, r.call.ID, true)
 	}
-	return rpc.Encoded(a.encodeResponse(r.call.ID)), nil
+	return rpc.EncodedMessage(a.encodeResponse(r.call.ID)), nil
 }
 
 // methodVerbs returns the verb of each method of the service.
@@ -92,7 +92,7 @@ func methodVerbs() map[string]serving.Verb {
 type grpcService struct {
 	pb.UnimplementedGRPCInferenceServiceServer
 	*adapter
-	fastRequests sync.Pool // pool of *fastRequest
+	fastRequests sync.Pool // pool of *fastRequestDecoder
 }
 
 func (g *grpcService) ServerLive(context.Context, *pb.ServerLiveRequest) (*pb.ServerLiveResponse, error) {
@@ -148,7 +148,7 @@ func (g *grpcService) ModelMetadata(ctx context.Context, r *pb.ModelMetadataRequ
 
 func (g *grpcService) ModelInfer(ctx context.Context, in *pb.ModelInferRequest) (*pb.ModelInferResponse, error) {
 	start := time.Now()
-	req, err := fromProto(in)
+	req, err := requestFromProto(in)
 	if err != nil {
 		g.s.Refused(in.GetModelName(), "grpc", start, err)
 		return nil, err
@@ -157,11 +157,11 @@ func (g *grpcService) ModelInfer(ctx context.Context, in *pb.ModelInferRequest) 
 	if err != nil {
 		return nil, err
 	}
-	return toProto(resp, in.GetId(), len(in.GetRawInputContents()) > 0)
+	return responseToProto(resp, in.GetId(), len(in.GetRawInputContents()) > 0)
 }
 
-// toProto converts an answer to a response message. raw is true if the request had raw contents.
-func toProto(resp *inferResult, id string, raw bool) (*pb.ModelInferResponse, error) {
+// responseToProto converts an answer to a response message. raw is true if the request had raw contents.
+func responseToProto(resp *inferResult, id string, raw bool) (*pb.ModelInferResponse, error) {
 	answer := &pb.ModelInferResponse{ModelName: resp.Model, ModelVersion: strconv.FormatInt(resp.Version, 10), Id: id}
 	for name, v := range resp.parameters() {
 		if answer.Parameters == nil {
@@ -179,7 +179,7 @@ func toProto(resp *inferResult, id string, raw bool) (*pb.ModelInferResponse, er
 		}
 		answer.Parameters[paramCut] = &pb.InferParameter{ParameterChoice: &pb.InferParameter_StringParam{StringParam: resp.Cut}}
 	}
-	for _, name := range resp.names() {
+	for _, name := range resp.outputNames() {
 		made := resp.extraOutput(name)
 		out := &pb.ModelInferResponse_InferOutputTensor{Name: name, Datatype: resp.datatype(), Shape: resp.shape()}
 		if made != nil {
@@ -200,7 +200,7 @@ func toProto(resp *inferResult, id string, raw bool) (*pb.ModelInferResponse, er
 		case raw && made != nil:
 			answer.RawOutputContents = append(answer.RawOutputContents, made.Raw)
 		case raw:
-			answer.RawOutputContents = append(answer.RawOutputContents, resp.raw())
+			answer.RawOutputContents = append(answer.RawOutputContents, resp.rawPredictions())
 		case made != nil:
 			var err error
 			if out.Contents, err = typedContents(made, resp.Rows); err != nil {
@@ -306,7 +306,7 @@ func (g *grpcService) ModelStatistics(ctx context.Context, r *pb.ModelStatistics
 
 func (g *grpcService) RepositoryIndex(ctx context.Context, r *pb.RepositoryIndexRequest) (*pb.RepositoryIndexResponse, error) {
 	resp := &pb.RepositoryIndexResponse{}
-	for _, m := range g.index(ctx, r.GetReady()) {
+	for _, m := range g.repositoryIndex(ctx, r.GetReady()) {
 		resp.Models = append(resp.Models, &pb.RepositoryIndexResponse_ModelIndex{Name: m.Name, Version: m.Version, State: m.State, Reason: m.Reason})
 	}
 	return resp, nil
@@ -320,18 +320,18 @@ func rawFloat32(v []float32) []byte {
 	return b
 }
 
-// fromProto converts a request message. The result shares the message's slices.
-func fromProto(in *pb.ModelInferRequest) (*request, error) {
+// requestFromProto converts a request message. The result shares the message's slices.
+func requestFromProto(in *pb.ModelInferRequest) (*request, error) {
 	r := &request{call: serving.Call{Model: in.GetModelName(), Version: in.GetModelVersion(), ID: in.GetId()}}
 	for name, p := range in.GetParameters() {
-		if err := r.applyParameter(name, fromParameter(p)); err != nil {
+		if err := r.applyParameter(name, parameterFromProto(p)); err != nil {
 			return nil, err
 		}
 	}
 	for _, o := range in.GetOutputs() {
 		r.outputs = append(r.outputs, o.GetName())
 		for name, p := range o.GetParameters() {
-			if err := r.takeOutput(name, fromParameter(p)); err != nil {
+			if err := r.applyOutputParameter(name, parameterFromProto(p)); err != nil {
 				return nil, err
 			}
 		}
@@ -348,10 +348,10 @@ func fromProto(in *pb.ModelInferRequest) (*request, error) {
 		x := serving.Input{Name: t.GetName(), Datatype: t.GetDatatype(), Shape: t.GetShape(), Nulls: t.GetParameters()[paramNulls].GetStringParam()}
 		x.Lengths = t.GetParameters()[paramLengths].GetStringParam()
 		if x.Datatype == "" {
-			return nil, noDatatype(x.Name)
+			return nil, errNoDatatype(x.Name)
 		}
 		if len(raw) > 0 {
-			if contentsSet(t.GetContents()) > 0 {
+			if countNonEmptyContents(t.GetContents()) > 0 {
 				return nil, tidemill.Invalid("input %s has contents, and raw_input_contents are given", "send one of them", serving.Quote(x.Name))
 			}
 			if x.Raw = raw[i]; x.Raw == nil {
@@ -359,7 +359,7 @@ func fromProto(in *pb.ModelInferRequest) (*request, error) {
 			}
 		} else {
 			var err error
-			if x.Values, err = fromContents(t); err != nil {
+			if x.Values, err = decodeTypedContents(t); err != nil {
 				return nil, err
 			}
 		}
@@ -368,7 +368,7 @@ func fromProto(in *pb.ModelInferRequest) (*request, error) {
 	return r, nil
 }
 
-func fromParameter(p *pb.InferParameter) parameter {
+func parameterFromProto(p *pb.InferParameter) parameter {
 	switch x := p.GetParameterChoice().(type) {
 	case *pb.InferParameter_BoolParam:
 		return parameter{kind: 'b', b: x.BoolParam}
@@ -387,8 +387,8 @@ func fromParameter(p *pb.InferParameter) parameter {
 	return parameter{}
 }
 
-// contentsSet returns the number of typed arrays in c that are not empty.
-func contentsSet(c *pb.InferTensorContents) int {
+// countNonEmptyContents returns the number of typed arrays in c that are not empty.
+func countNonEmptyContents(c *pb.InferTensorContents) int {
 	n := 0
 	for _, l := range [...]int{
 		len(c.GetBoolContents()), len(c.GetIntContents()), len(c.GetInt64Contents()), len(c.GetUintContents()), len(c.GetUint64Contents()),
@@ -401,8 +401,8 @@ func contentsSet(c *pb.InferTensorContents) int {
 	return n
 }
 
-// fromContents converts typed contents, which must match the tensor's datatype.
-func fromContents(t *pb.ModelInferRequest_InferInputTensor) (*serving.Values, error) {
+// decodeTypedContents converts typed contents, which must match the tensor's datatype.
+func decodeTypedContents(t *pb.ModelInferRequest_InferInputTensor) (*serving.Values, error) {
 	c := t.GetContents()
 	lo, hi, whole, err := serving.DatatypeRange(t.GetDatatype())
 	if err != nil {
@@ -459,7 +459,7 @@ func fromContents(t *pb.ModelInferRequest_InferInputTensor) (*serving.Values, er
 	default:
 		return nil, tidemill.Invalid("input %s: datatype %s has no typed contents", "send raw_input_contents", serving.Quote(t.GetName()), t.GetDatatype())
 	}
-	others := contentsSet(c)
+	others := countNonEmptyContents(c)
 	if used > 0 {
 		others--
 	}

@@ -36,7 +36,7 @@ func (e *adapter) handleRepositoryIndex(w http.ResponseWriter, r *http.Request) 
 			err = tidemill.Invalid("the body is not a valid index request", `send nothing, or {"ready": true}`)
 		}
 	}
-	respond(w, e.index(r.Context(), want.Ready), err)
+	respond(w, e.repositoryIndex(r.Context(), want.Ready), err)
 }
 
 func (e *adapter) handleModelMetadata(w http.ResponseWriter, r *http.Request) {

@@ -155,12 +155,12 @@ func (e *adapter) runInference(ctx context.Context, protocol string, r *request)
 	}
 	a := &inferResult{Answer: got, fresh: r.fresh, outputs: r.outputs}
 	if r.classes > 0 {
-		return a, a.classify(r.classes)
+		return a, a.replaceWithTopClasses(r.classes)
 	}
 	return a, nil
 }
 
-func noDatatype(input string) error {
+func errNoDatatype(input string) error {
 	return tidemill.Invalid("input %s has no datatype", "one of BOOL, INT8 to INT64, UINT8 to UINT64, FP16, BF16, FP32, FP64, BYTES", serving.Quote(input))
 }
 

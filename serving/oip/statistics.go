@@ -114,8 +114,8 @@ type repositoryEntry struct {
 	Reason  string `json:"reason,omitempty"`
 }
 
-// index lists every loaded version. Unless ready is set, it also lists the models that have no version yet.
-func (e *adapter) index(ctx context.Context, ready bool) []repositoryEntry {
+// repositoryIndex lists every loaded version. Unless ready is set, it also lists the models that have no version yet.
+func (e *adapter) repositoryIndex(ctx context.Context, ready bool) []repositoryEntry {
 	all := []repositoryEntry{}
 	for _, name := range e.s.Models(ctx) {
 		d, err := e.s.Describe(ctx, name, "")

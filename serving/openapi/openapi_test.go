@@ -23,7 +23,7 @@ import (
 func TestDocument(t *testing.T) {
 	store := memblob.OpenBucket(nil)
 	defer store.Close()
-	if err := snapshot.WriteVersion(t.Context(), store, predicttest.Files(t, "m", 3)); err != nil {
+	if err := snapshot.WriteVersion(t.Context(), store, predicttest.VersionFiles(t, "m", 3)); err != nil {
 		t.Fatal(err)
 	}
 	chain, err := registry.ChampionChain(store, "m")

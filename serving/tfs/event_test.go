@@ -15,7 +15,7 @@ func TestEvents(t *testing.T) {
 		`{"user": {"plan": "paid", "address": {"country": "de", "street": null}, "tags": {}}, "minutes": 5, "photo": {"b64": "AA=="}}`,
 		`{"user": {"plan": "paid", "address.country": "de"}, "minutes": 5, "photo": {"b64": "AA=="}}`,
 	} {
-		g := newGrid(d, 1)
+		g := newColumnCollector(d, 1)
 		if err := g.addRowObject(0, []byte(text)); err != nil {
 			t.Fatal(err)
 		}
@@ -25,7 +25,7 @@ func TestEvents(t *testing.T) {
 			}
 		}
 	}
-	g := newGrid(d, 1)
+	g := newColumnCollector(d, 1)
 	if err := g.addRowObject(0, []byte(strings.Repeat(`{"a":`, 40)+"1"+strings.Repeat("}", 40))); err == nil {
 		t.Error("an event of 40 objects in each other is taken")
 	}

@@ -59,8 +59,8 @@ func requestedVersion(m *pb.ModelSpec) (model, version string, err error) {
 	return m.GetName(), version, err
 }
 
-// versionSpec returns the ModelSpec that identifies the answering version in a response.
-func versionSpec(model string, version int64) *pb.ModelSpec {
+// responseModelSpec returns the ModelSpec that identifies the answering version in a response.
+func responseModelSpec(model string, version int64) *pb.ModelSpec {
 	return &pb.ModelSpec{Name: model, VersionChoice: &pb.ModelSpec_Version{Version: wrapperspb.Int64(version)}, SignatureName: signature}
 }
 
@@ -105,7 +105,7 @@ func (p *predictionService) answer(ctx context.Context, m *pb.ModelSpec, method 
 func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) (*pb.PredictResponse, error) {
 	d, a, err := p.answer(ctx, in.GetModelSpec(), "predict", in.GetOutputFilter(), func(d *serving.Description, grow func(int64) error) ([]serving.Input, error) {
 		if len(in.GetInputs()) > maxNames {
-			return nil, manyNames()
+			return nil, errTooManyColumns()
 		}
 		inputs, takes := make([]serving.Input, 0, len(in.GetInputs())), d.Takes()
 		for name, t := range in.GetInputs() {
@@ -115,9 +115,9 @@ func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) 
 				continue
 			}
 			if dims := t.GetTensorShape().GetDim(); len(dims) > 0 && dims[0].GetSize() > int64(d.MaxRows) {
-				return nil, tooMany(d.MaxRows)
+				return nil, errTooManyRows(d.MaxRows)
 			}
-			x, err := fromTensor(t).input(name, grow)
+			x, err := readTensorValues(t).input(name, grow)
 			if err != nil {
 				return nil, err
 			}
@@ -144,11 +144,11 @@ func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) 
 		outputs[m.Name] = outputTensor(col)
 		col.Release()
 	}
-	return &pb.PredictResponse{Outputs: outputs, ModelSpec: versionSpec(d.Model, a.Version)}, nil
+	return &pb.PredictResponse{Outputs: outputs, ModelSpec: responseModelSpec(d.Model, a.Version)}, nil
 }
 
-// fromTensor reads the elements of a tensor. It keeps the message's slices.
-func fromTensor(t *pb.TensorProto) *tensorValues {
+// readTensorValues reads the elements of a tensor. It keeps the message's slices.
+func readTensorValues(t *pb.TensorProto) *tensorValues {
 	v := &tensorValues{number: int32(t.GetDtype()), raw: t.GetTensorContent(), text: t.GetStringVal()}
 	for _, d := range t.GetTensorShape().GetDim() {
 		v.shape = append(v.shape, d.GetSize())
@@ -187,7 +187,7 @@ func (p *predictionService) Classify(ctx context.Context, in *pb.ClassificationR
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ClassificationResponse{Result: classifications(d, a), ModelSpec: versionSpec(d.Model, a.Version)}, nil
+	return &pb.ClassificationResponse{Result: classifications(d, a), ModelSpec: responseModelSpec(d.Model, a.Version)}, nil
 }
 
 func classifications(d *serving.Description, a *serving.Answer) *pb.ClassificationResult {
@@ -207,7 +207,7 @@ func (p *predictionService) Regress(ctx context.Context, in *pb.RegressionReques
 	if err != nil {
 		return nil, err
 	}
-	return &pb.RegressionResponse{Result: regressions(a), ModelSpec: versionSpec(d.Model, a.Version)}, nil
+	return &pb.RegressionResponse{Result: regressions(a), ModelSpec: responseModelSpec(d.Model, a.Version)}, nil
 }
 
 func regressions(a *serving.Answer) *pb.RegressionResult {
@@ -261,7 +261,7 @@ func exampleInputBuilder(in *pb.Input) func(*serving.Description, func(int64) er
 			return nil, tidemill.Invalid("the request has no examples", "")
 		}
 		if len(list) > d.MaxRows {
-			return nil, tooMany(d.MaxRows)
+			return nil, errTooManyRows(d.MaxRows)
 		}
 		rows := make([]map[string]any, len(list))
 		for i, e := range list {
@@ -274,7 +274,7 @@ func exampleInputBuilder(in *pb.Input) func(*serving.Description, func(int64) er
 		if err != nil {
 			return nil, fmt.Errorf("the context, %w", err)
 		}
-		return fromExamples(d, rows, context, grow)
+		return inputsFromExamples(d, rows, context, grow)
 	}
 }
 
@@ -331,24 +331,24 @@ func (p *predictionService) GetModelMetadata(ctx context.Context, in *pb.GetMode
 	if err != nil {
 		return nil, err
 	}
-	sig := &pb.SignatureDef{Inputs: map[string]*pb.TensorInfo{}, Outputs: map[string]*pb.TensorInfo{d.Output.Name: toInfo(d.Output)}, MethodName: methodPredict}
+	sig := &pb.SignatureDef{Inputs: map[string]*pb.TensorInfo{}, Outputs: map[string]*pb.TensorInfo{d.Output.Name: toTensorInfo(d.Output)}, MethodName: methodPredict}
 	for _, f := range d.Further {
-		sig.Outputs[f.Name] = toInfo(f)
+		sig.Outputs[f.Name] = toTensorInfo(f)
 	}
 	for _, f := range d.Listed() {
-		sig.Inputs[f.Name] = toInfo(f)
+		sig.Inputs[f.Name] = toTensorInfo(f)
 	}
 	packed, err := anypb.New(&pb.SignatureDefMap{SignatureDef: map[string]*pb.SignatureDef{signature: sig}})
 	if err != nil {
 		return nil, err
 	}
-	spec := versionSpec(d.Model, d.Version)
+	spec := responseModelSpec(d.Model, d.Version)
 	spec.SignatureName = ""
 	return &pb.GetModelMetadataResponse{ModelSpec: spec, Metadata: map[string]*anypb.Any{field: packed}}, nil
 }
 
-func toInfo(f serving.Field) *pb.TensorInfo {
-	t := &pb.TensorInfo{Name: f.Name + ":0", Dtype: pb.DataType(typeOf(f.Datatype).number), TensorShape: &pb.TensorShapeProto{}}
+func toTensorInfo(f serving.Field) *pb.TensorInfo {
+	t := &pb.TensorInfo{Name: f.Name + ":0", Dtype: pb.DataType(dtypeOf(f.Datatype).number), TensorShape: &pb.TensorShapeProto{}}
 	for _, n := range f.Shape {
 		t.TensorShape.Dim = append(t.TensorShape.Dim, &pb.TensorShapeProto_Dim{Size: n})
 	}

@@ -48,7 +48,7 @@ func parse(data []byte, rows int) (*body, error) {
 		case "examples":
 			b.examples, err = readArrayElements(&r, rows)
 		case "quantiles", predict.StaleOutput:
-			err = b.readOutputs(&r, key)
+			err = b.readOutputOptions(&r, key)
 		case "context":
 			b.context, err = r.Skip()
 		default:
@@ -65,7 +65,7 @@ func parse(data []byte, rows int) (*body, error) {
 	return b, nil
 }
 
-func tooMany(rows int) error {
+func errTooManyRows(rows int) error {
 	return tidemill.Invalid("more than %d rows", "send smaller batches, or raise serve.max_batch of the job", rows)
 }
 
@@ -74,7 +74,7 @@ func readArrayElements(r *jsonread.Reader, most int) ([]json.RawMessage, error) 
 	all := []json.RawMessage{}
 	err := r.Array(func(i int) error {
 		if i >= most {
-			return tooMany(most)
+			return errTooManyRows(most)
 		}
 		text, err := r.Skip()
 		all = append(all, text)
@@ -97,7 +97,7 @@ type columnCollector struct {
 	given     []int               // number of rows with a value, for each name after the model's columns
 }
 
-func newGrid(d *serving.Description, rows int) *columnCollector {
+func newColumnCollector(d *serving.Description, rows int) *columnCollector {
 	takes := d.Takes()
 	g := &columnCollector{d: d, rows: rows, at: make(map[string]int, len(takes))}
 	for i, f := range takes {
@@ -113,7 +113,7 @@ func newGrid(d *serving.Description, rows int) *columnCollector {
 // maxNames is the maximum number of column names in a request.
 const maxNames = 4096
 
-func manyNames() error {
+func errTooManyColumns() error {
 	return tidemill.Invalid("the request has more than %d columns", "send only the model's columns", maxNames)
 }
 
@@ -133,7 +133,7 @@ func (g *columnCollector) set(row int, name string, v json.RawMessage) error {
 	at, ok := g.columnIndex(name)
 	switch {
 	case !ok && len(g.names) >= maxNames:
-		return manyNames()
+		return errTooManyColumns()
 	case !ok:
 		at = len(g.names)
 		g.at[name] = at
@@ -217,7 +217,7 @@ func readObject(text []byte) (map[string]json.RawMessage, error) {
 	r := jsonread.New(text)
 	return all, r.Object(func(key string) (err error) {
 		if len(all) == maxNames {
-			return manyNames()
+			return errTooManyColumns()
 		}
 		all[key], err = r.Skip()
 		return err
@@ -240,7 +240,7 @@ func (b *body) predictInputs(d *serving.Description) (inputs []serving.Input, ro
 	case len(b.instances) == 0:
 		return nil, false, tidemill.Invalid("the request has no instances", `send {"instances": [{"COLUMN": VALUE, …}, …]}`)
 	}
-	g := newGrid(d, len(b.instances))
+	g := newColumnCollector(d, len(b.instances))
 	for i, row := range b.instances {
 		if isJSONObject(row) && !isBase64(row) {
 			if err := g.addRowObject(i, row); err != nil {
@@ -265,7 +265,7 @@ func (b *body) exampleInputs(d *serving.Description, grow func(int64) error) ([]
 	if len(b.examples) == 0 {
 		return nil, tidemill.Invalid("the request has no examples", `send {"examples": [{"COLUMN": VALUE, …}, …]}`)
 	}
-	g := newGrid(d, len(b.examples))
+	g := newColumnCollector(d, len(b.examples))
 	for i, e := range b.examples {
 		if err := g.addRowObject(i, e); err != nil {
 			return nil, err
@@ -320,7 +320,7 @@ func (b *body) columnarInputs(d *serving.Description) ([]serving.Input, error) {
 		}
 		named[name] = b.inputs
 	}
-	inputs, g := make([]serving.Input, 0, len(named)), newGrid(d, 0)
+	inputs, g := make([]serving.Input, 0, len(named)), newColumnCollector(d, 0)
 	for name, text := range named {
 		if !isJSONArray(text) {
 			return nil, tidemill.Invalid("input %s is not an array", "send a value for each row", strconv.Quote(truncateForError(name)))

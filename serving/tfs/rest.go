@@ -126,10 +126,10 @@ func (c *restTarget) answer(w http.ResponseWriter, r *http.Request, verb string)
 	case verb == "regress":
 		return map[string]any{"results": encodePredictions(a)}, nil
 	case a.Made != nil && rows:
-		all, err := withOutputs(a, true)
+		all, err := predictionsWithOutputs(a, true)
 		return map[string]any{"predictions": all}, err
 	case a.Made != nil:
-		all, err := withOutputs(a, false)
+		all, err := predictionsWithOutputs(a, false)
 		return map[string]any{"outputs": all}, err
 	case rows:
 		return map[string]any{"predictions": encodePredictions(a)}, nil

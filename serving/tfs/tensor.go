@@ -28,8 +28,8 @@ var dtypes = []dtype{
 	{22, "DT_UINT32", "UINT32", 4}, {23, "DT_UINT64", "UINT64", 8},
 }
 
-// typeOf returns the TensorFlow type of a column's datatype.
-func typeOf(datatype string) dtype {
+// dtypeOf returns the TensorFlow type of a column's datatype.
+func dtypeOf(datatype string) dtype {
 	for _, t := range dtypes {
 		if t.datatype == datatype {
 			return t
@@ -38,7 +38,7 @@ func typeOf(datatype string) dtype {
 	return dtype{name: "DT_INVALID"}
 }
 
-func typeName(datatype string) string { return typeOf(datatype).name }
+func typeName(datatype string) string { return dtypeOf(datatype).name }
 
 // tensorValues holds a tensor's elements as TensorFlow's clients send them: as raw bytes, or in the field for their type.
 type tensorValues struct {

@@ -41,7 +41,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func start(t *testing.T, rows arrow.RecordBatch) (url string, conn *grpc.ClientConn, want []float32) {
 	t.Helper()
 	store := memblob.OpenBucket(nil)
-	files := predicttest.Files(t, "m", 3)
+	files := predicttest.VersionFiles(t, "m", 3)
 	if err := snapshot.WriteVersion(t.Context(), store, files); err != nil {
 		t.Fatal(err)
 	}

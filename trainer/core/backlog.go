@@ -32,11 +32,11 @@ func (c *Core) grantedOffsetSum() (at int64) {
 
 // ungrantedRows returns the number of known rows that are not granted yet, and whether these are all that the stream has.
 func (c *Core) ungrantedRows() (rows int64, all bool) {
-	all = c.lanes() == 0 || c.log.caughtUp
-	if c.lanes() > 0 {
+	all = c.laneCount() == 0 || c.log.caughtUp
+	if c.laneCount() > 0 {
 		rows = c.log.queue.Rows()
 	}
-	for p := c.lanes(); p < len(c.parts); p++ {
+	for p := c.laneCount(); p < len(c.parts); p++ {
 		for _, o := range c.parts[p].offers {
 			rows += o.Step * o.Count
 		}
@@ -44,15 +44,15 @@ func (c *Core) ungrantedRows() (rows int64, all bool) {
 	return rows, all
 }
 
-// tickBacklog ends a snapshot interval.
-func (c *Core) tickBacklog() {
+// endBacklogInterval ends a snapshot interval.
+func (c *Core) endBacklogInterval() {
 	if b, at := &c.backlog, c.grantedOffsetSum(); b.tick > 0 {
 		b.usual, b.tick = max(0, at-b.tick), at
 	}
 }
 
-// watchBacklog starts, extends and ends a backlog. A job is behind if more rows wait than it usually trains between two snapshots.
-func (c *Core) watchBacklog() {
+// updateBacklog starts, extends and ends a backlog. A job is behind if more rows wait than it usually trains between two snapshots.
+func (c *Core) updateBacklog() {
 	if !c.cfg.CutBacklogs {
 		return
 	}

@@ -4,9 +4,9 @@ import "github.com/tidemill/tidemill"
 
 // This file is the part of Core that pauses a job with too many bad rows.
 
-// badCounts holds the number of bad rows and of all rows read, according to the last committed snapshot. If an operator
+// committedRowCounts holds the number of bad rows and of all rows read, according to the last committed snapshot. If an operator
 // accepts the bad rows before that snapshot is known, the field accept records this.
-type badCounts struct {
+type committedRowCounts struct {
 	bad, read int64
 	known     bool
 	accept    bool
@@ -21,8 +21,8 @@ type badRowCounts struct{ bad, read int64 }
 // recentRows is the minimum number of recent rows over which an unbounded job's share of bad rows is measured.
 const recentRows = 10_000
 
-// addMark appends the current counts to marks, and drops the marks that are no longer needed.
-func addMark(marks []badRowCounts, now badRowCounts) []badRowCounts {
+// appendRowCountSample appends the current counts to marks, and drops the marks that are no longer needed.
+func appendRowCountSample(marks []badRowCounts, now badRowCounts) []badRowCounts {
 	marks = append(marks, now)
 	for len(marks) > 1 && now.read-marks[1].read >= recentRows {
 		marks = marks[1:]
@@ -30,10 +30,10 @@ func addMark(marks []badRowCounts, now badRowCounts) []badRowCounts {
 	return marks
 }
 
-// recordCounts stores the row counts of the last committed snapshot.
-func (c *Core) recordCounts(ev *Event) {
+// recordCommittedRowCounts stores the row counts of the last committed snapshot.
+func (c *Core) recordCommittedRowCounts(ev *Event) {
 	accept := c.badCounts.accept
-	c.badCounts = badCounts{bad: ev.Bad, read: ev.Read, known: true, marks: addMark(c.badCounts.marks, badRowCounts{ev.Bad, ev.Read})}
+	c.badCounts = committedRowCounts{bad: ev.Bad, read: ev.Read, known: true, marks: appendRowCountSample(c.badCounts.marks, badRowCounts{ev.Bad, ev.Read})}
 	if accept {
 		c.exemptBadRows()
 	}
@@ -43,16 +43,16 @@ func (c *Core) recordCounts(ev *Event) {
 func (c *Core) exemptBadRows() {
 	if !c.badCounts.known {
 		c.badCounts.accept = true
-	} else if !c.withinBudget() {
+	} else if !c.withinBadRowBudget() {
 		c.asg.Pardon.Bad, c.asg.Pardon.Read = c.badCounts.bad, c.badCounts.read
 	}
 }
 
-// withinBudget reports whether the bad rows are within the budget: the operator's if there is one, and otherwise the
+// withinBadRowBudget reports whether the bad rows are within the budget: the operator's if there is one, and otherwise the
 // spec's. Bad rows that an operator has accepted do not count, nor do the rows read until then. In a bounded job, a
 // share refers to all rows that the job will read. In an unbounded job it refers to the recent rows, so that the
 // distant past neither pauses the job nor hides a new problem.
-func (c *Core) withinBudget() bool {
+func (c *Core) withinBadRowBudget() bool {
 	budget, p := c.cfg.MaxBadRows, c.asg.Pardon
 	if !p.MaxBadRows.IsZero() {
 		budget = p.MaxBadRows
@@ -77,11 +77,11 @@ func (c *Core) budgetStartCounts() badRowCounts {
 	return badRowCounts{}
 }
 
-// pauseIfOverBudget pauses the job if the snapshot just committed exceeds the budget of bad rows, and reports whether
+// pauseIfTooManyBadRows pauses the job if the snapshot just committed exceeds the budget of bad rows, and reports whether
 // it did.
-func (c *Core) pauseIfOverBudget(ev *Event) bool {
-	c.recordCounts(ev)
-	if c.paused || c.ending != "" || c.withinBudget() {
+func (c *Core) pauseIfTooManyBadRows(ev *Event) bool {
+	c.recordCommittedRowCounts(ev)
+	if c.paused || c.ending != "" || c.withinBadRowBudget() {
 		return false
 	}
 	c.paused = true

@@ -101,7 +101,7 @@ func TestAcceptedBeforeRecovery(t *testing.T) {
 	c.Step(&Event{Kind: Lead, Assignment: tidemill.Assignment{Job: "j", State: tidemill.JobPaused, Cut: tidemill.Cut{0}}})
 	c.Step(&Event{Kind: Resume})
 	c.Step(&Event{Kind: Recovered, Number: 5, Assignment: tidemill.Assignment{Snapshot: 3, Cut: tidemill.Cut{50}}, Bad: 7, Read: 50})
-	if a := c.Assignment(); a.Pardon.Bad != 7 || a.State != tidemill.JobRunning || !c.withinBudget() {
+	if a := c.Assignment(); a.Pardon.Bad != 7 || a.State != tidemill.JobRunning || !c.withinBadRowBudget() {
 		t.Errorf("%s, accepted: %+v", a.State, a.Pardon)
 	}
 }
@@ -111,11 +111,11 @@ func TestBudgetAfterTakeover(t *testing.T) {
 	c := New(Config{Batch: 10, Partitions: 1, Shards: 1, MaxBadRows: tidemill.BadBudget{Rows: 2}})
 	c.Step(&Event{Kind: Lead, Assignment: tidemill.Assignment{Job: "j", State: tidemill.JobPaused, Cut: tidemill.Cut{0}, Pardon: tidemill.Pardon{Bad: 4}}})
 	c.Step(&Event{Kind: Recovered, Number: 5, Assignment: tidemill.Assignment{Snapshot: 3, Cut: tidemill.Cut{50}}, Bad: 7, Read: 50})
-	if c.withinBudget() {
+	if c.withinBadRowBudget() {
 		t.Error("three rows are within a budget of two")
 	}
 	c.Step(&Event{Kind: Resume})
-	if p := c.Assignment().Pardon; p.Bad != 7 || p.Read != 50 || !c.withinBudget() {
+	if p := c.Assignment().Pardon; p.Bad != 7 || p.Read != 50 || !c.withinBadRowBudget() {
 		t.Errorf("accepted: %+v", p)
 	}
 }

@@ -20,7 +20,7 @@ type Core struct {
 	writing bool                // a write of the assignment is in progress
 	dirty   bool                // the assignment has changed since the current write began, so another write is needed
 
-	all     roster          // members that are alive and not leaving
+	all     liveMembers     // members that are alive and not leaving
 	workers map[string]int  // number of slots of each live worker that offers the job's numeric profile, by ID
 	ps      []string        // live parameter servers that suit the job's numeric profile, sorted
 	leaving map[string]bool // members that are alive but about to leave, whose work moves to others
@@ -34,14 +34,14 @@ type Core struct {
 	round     int64  // next round to grant
 	rows      int64  // number of rows granted since the last cut
 	tail      tidemill.Rounds
-	sched     tidemill.Rounds // rounds granted since the last cut, which become the manifest's schedule; only at staleness 0
-	number    int64           // next number in the snapshot chain
-	base      int64           // number of the last committed snapshot; 0 if there is none
-	renew     bool            // the next snapshot is written whole, not incrementally
-	whole     int64           // the last snapshot that was written whole because of damage; 0 if there is none
-	badCounts badCounts       // counts of bad rows as of the last committed snapshot
-	wanted    bool            // a cut has been requested
-	bar       *barrier
+	sched     tidemill.Rounds    // rounds granted since the last cut, which become the manifest's schedule; only at staleness 0
+	number    int64              // next number in the snapshot chain
+	base      int64              // number of the last committed snapshot; 0 if there is none
+	renew     bool               // the next snapshot is written whole, not incrementally
+	whole     int64              // the last snapshot that was written whole because of damage; 0 if there is none
+	badCounts committedRowCounts // counts of bad rows as of the last committed snapshot
+	wanted    bool               // a cut has been requested
+	bar       *pendingSnapshot
 	paused    bool
 	resting   bool // no work is granted after the next cut
 	deposed   bool
@@ -103,7 +103,7 @@ type workUnit struct {
 	done   int64
 }
 
-type barrier struct {
+type pendingSnapshot struct {
 	number  int64
 	cut     tidemill.Cut // the snapshot's cut, indexed like Core.parts
 	offsets tidemill.Cut // the snapshot's cut, indexed by the job's partitions
@@ -322,12 +322,12 @@ func (c *Core) Step(ev *Event) []Effect {
 			c.phase = phaseOver
 		}
 	case NotAssigned:
-		c.depose()
+		c.stepDownAsLeader()
 	case Beaten:
 		// If no snapshot with this number is in progress, the job has rewound, and this trainer's own fence record took
 		// the number.
 		if c.bar != nil && c.bar.number == ev.Number {
-			c.depose()
+			c.stepDownAsLeader()
 		}
 	case ReportIn:
 		c.handleReport(&ev.Report)
@@ -350,7 +350,7 @@ func (c *Core) Step(ev *Event) []Effect {
 			c.rewind()
 		}
 	case Due:
-		c.tickBacklog()
+		c.endBacklogInterval()
 		c.wanted = c.wanted || c.rows > 0
 	case Pause:
 		if !c.paused {
@@ -374,7 +374,7 @@ func (c *Core) Step(ev *Event) []Effect {
 	case DeltaDue:
 		c.deltas.due = true
 	case DeltaFrozen, DeltaTaken, DeltaMissed:
-		c.deltaOver(ev)
+		c.handleDeltaProgress(ev)
 	case Ordered:
 		c.enqueueOrderedRows(ev)
 	case Grow:
@@ -382,12 +382,12 @@ func (c *Core) Step(ev *Event) []Effect {
 	}
 	if c.phase == phaseRunning && c.partsOf == c.asg.Generation { // schedule nothing while the generation is still waiting for members
 		c.schedule()
-		c.takeDelta()
+		c.requestDeltaIfDue()
 	}
 	return c.out
 }
 
-func (c *Core) depose() {
+func (c *Core) stepDownAsLeader() {
 	c.phase, c.deposed = phaseOver, true
 	c.emit(Effect{Kind: Depose})
 }
@@ -416,18 +416,18 @@ func (c *Core) handleRecovered(ev *Event) {
 	if len(r.Spec.Label.Classes) > 0 {
 		c.asg.Spec = r.Spec
 	}
-	c.recordCounts(ev)
+	c.recordCommittedRowCounts(ev)
 	c.asg.Generation = max(c.asg.Generation, r.Generation) + 1
-	n := c.partitions()
+	n := c.partitionCount()
 	c.asg.Snapshot, c.asg.Cut, c.asg.Round, c.asg.Examples = r.Snapshot, r.Cut.Clone(), r.Round, r.Examples
 	for p := len(c.asg.Cut); p < n; p++ { // partitions that joined after the cut restart at their first offset
 		c.asg.Cut = append(c.asg.Cut, c.asg.Origin(p).First)
 	}
 	c.asg.Lanes = r.Lanes.Clone()
 	if len(r.Lanes) == 0 {
-		c.asg.Lanes = order.FirstLanes(&c.asg)
+		c.asg.Lanes = order.InitialLaneOffsets(&c.asg)
 	}
-	c.beginLog()
+	c.beginMergedLog()
 	c.deltas.setBaseSnapshot(r.Snapshot, order.Start(&c.asg), c.asg.Cut)
 	c.round = r.Round + 1
 	c.phase = phaseAssigning
@@ -439,7 +439,7 @@ func (c *Core) handleRecovered(ev *Event) {
 
 func (c *Core) handleMembers(ev *Event) {
 	was := c.targetServers()
-	c.all = roster{ev.Workers, ev.PS, ev.Profiles}
+	c.all = liveMembers{ev.Workers, ev.PS, ev.Profiles}
 	c.setEligibleMembers()
 	c.leaving = ev.Leaving
 	c.plan.hold = false
@@ -447,7 +447,7 @@ func (c *Core) handleMembers(ev *Event) {
 	case phaseIdle, phaseFencing, phaseOver:
 		return
 	}
-	if c.profileUnavailable() {
+	if c.needsOtherNumericProfile() {
 		c.rewind()
 		return
 	}
@@ -469,15 +469,15 @@ func (c *Core) isWorkerAlive(id string) bool {
 	return ok || c.leaving[id]
 }
 
-// partitions returns how many partitions the job has.
-func (c *Core) partitions() int { return max(c.cfg.Partitions, len(c.asg.Origins), len(c.asg.Cut)) }
+// partitionCount returns how many partitions the job has.
+func (c *Core) partitionCount() int { return max(c.cfg.Partitions, len(c.asg.Origins), len(c.asg.Cut)) }
 
 // workUnitCount returns the number of the job's parts: its lanes and its directly read partitions.
 func (c *Core) workUnitCount() int {
-	if c.lanes() == 0 {
-		return c.partitions()
+	if c.laneCount() == 0 {
+		return c.partitionCount()
 	}
-	n := c.lanes()
+	n := c.laneCount()
 	for _, o := range c.asg.Origins {
 		if o.Topic != "" && o.Topic != c.asg.Spec.Stream.Topic {
 			n++
@@ -489,9 +489,9 @@ func (c *Core) workUnitCount() int {
 // partitionOf returns the job's partition for an index into Core.parts, or -1 if the index is that of a lane.
 func (c *Core) partitionOf(part int) int {
 	switch {
-	case c.lanes() == 0:
+	case c.laneCount() == 0:
 		return part
-	case part < c.lanes():
+	case part < c.laneCount():
 		return -1
 	}
 	return order.NewPartMap(&c.asg).Partition(part)
@@ -654,7 +654,7 @@ func (c *Core) handleReport(r *wire.Report) {
 		return
 	}
 	c.ack(p, r.Acked)
-	if r.Partition < c.lanes() {
+	if r.Partition < c.laneCount() {
 		return
 	}
 	known := p.next

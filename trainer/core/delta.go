@@ -37,8 +37,8 @@ func (d *deltaState) setBaseSnapshot(snapshot int64, cut, offsets tidemill.Cut) 
 // emptyTries bounds the attempts at a generation's first delta while no rows are granted.
 const emptyTries = 3
 
-// takeDelta requests a delta if one is due and rows have been granted since the last one.
-func (c *Core) takeDelta() {
+// requestDeltaIfDue requests a delta if one is due and rows have been granted since the last one.
+func (c *Core) requestDeltaIfDue() {
 	d := &c.deltas
 	if !d.due || d.open || c.writing || d.since == 0 || len(c.psIDs) == 0 {
 		return
@@ -61,8 +61,8 @@ func (c *Core) takeDelta() {
 	})
 }
 
-// deltaOver handles the events that report a delta's progress.
-func (c *Core) deltaOver(ev *Event) {
+// handleDeltaProgress handles the events that report a delta's progress.
+func (c *Core) handleDeltaProgress(ev *Event) {
 	d := &c.deltas
 	if !d.open || ev.Number != d.number {
 		return

@@ -15,13 +15,13 @@ import (
 
 // mergedLogState is the core's state of the merged log.
 type mergedLogState struct {
-	sequencer  int64        // number of the sequencer whose results count
-	queue      *order.Queue // the rows of the merged log that are not granted yet; nil if the job has no lanes
-	due        int64        // rows before this position of the merged log no longer wait for enough rows to fill a round
-	caughtUp   bool         // the sequencer last reported that the topic has no further rows
-	first, end int64        // the positions in the merged log at which the job begins and, if it is bounded, ends
-	since      order.Span   // the range of the merged log that was granted since the last cut
-	tail       []order.Span // the range of the merged log for each unfinished grant (Core.tail) that involves lanes
+	sequencer  int64            // number of the sequencer whose results count
+	queue      *order.SpanQueue // the rows of the merged log that are not granted yet; nil if the job has no lanes
+	due        int64            // rows before this position of the merged log no longer wait for enough rows to fill a round
+	caughtUp   bool             // the sequencer last reported that the topic has no further rows
+	first, end int64            // the positions in the merged log at which the job begins and, if it is bounded, ends
+	since      order.Span       // the range of the merged log that was granted since the last cut
+	tail       []order.Span     // the range of the merged log for each unfinished grant (Core.tail) that involves lanes
 }
 
 const (
@@ -32,39 +32,39 @@ const (
 	mostOrderBytes = 32 << 20
 )
 
-// lanes returns the number of lanes; 0 if the job reads its partitions directly.
-func (c *Core) lanes() int { return len(c.asg.Lanes) }
+// laneCount returns the number of lanes; 0 if the job reads its partitions directly.
+func (c *Core) laneCount() int { return len(c.asg.Lanes) }
 
 // startSequencer starts a new sequencer at the given position of the merged log, the first one that is not granted. The
 // second argument is the corresponding cut of the topic.
 func (c *Core) startSequencer(rank int64, at tidemill.Cut) {
 	m := &c.log
 	m.sequencer++
-	m.queue, m.due, m.caughtUp = order.NewQueue(rank, at), 0, false
+	m.queue, m.due, m.caughtUp = order.NewSpanQueue(rank, at), 0, false
 	c.emit(Effect{Kind: Sequence, Number: m.sequencer, Next: rank, Cut: at.Clone()})
 }
 
-// beginLog begins the merged log of a generation, if the job has lanes.
-func (c *Core) beginLog() {
+// beginMergedLog begins the merged log of a generation, if the job has lanes.
+func (c *Core) beginMergedLog() {
 	c.log = mergedLogState{sequencer: c.log.sequencer}
-	if c.lanes() > 0 {
-		at := order.OfTopic(&c.asg, c.asg.Cut)
+	if c.laneCount() > 0 {
+		at := order.ToTopicOffsets(&c.asg, c.asg.Cut)
 		c.log.first, c.log.end = order.FirstRank(&c.asg), order.EndRank(&c.asg)
 		c.log.since = order.Span{Rank: c.asg.Lanes.Rows(), From: at}
 		c.startSequencer(c.asg.Lanes.Rows(), at)
 	}
 }
 
-// growLog adds the topic's newly joined partitions to the merged log. The lanes get new epochs, so that only workers
+// addPartitionsToMergedLog adds the topic's newly joined partitions to the merged log. The lanes get new epochs, so that only workers
 // that know these partitions accept the next grants.
-func (c *Core) growLog() {
-	at, all := c.log.queue.Cut(), order.OfTopic(&c.asg, c.asg.Cut)
+func (c *Core) addPartitionsToMergedLog() {
+	at, all := c.log.queue.Cut(), order.ToTopicOffsets(&c.asg, c.asg.Cut)
 	if len(all) == len(at) {
 		return
 	}
 	c.log.since.From = slices.Concat(c.log.since.From, all[len(at):])
 	c.startSequencer(c.log.queue.Rank(), slices.Concat(at, all[len(at):]))
-	for lane := range c.lanes() {
+	for lane := range c.laneCount() {
 		c.asg.Partitions[lane].Epoch = c.asg.Seq + 1
 	}
 }
@@ -79,23 +79,23 @@ func (c *Core) enqueueOrderedRows(ev *Event) {
 
 // WantsOrder reports whether the core can accept further results of the sequencer.
 func (c *Core) WantsOrder() bool {
-	return c.log.queue != nil && c.log.queue.Rows() < orderedAhead+order.RoundRows(&c.asg.Spec.Train)
+	return c.log.queue != nil && c.log.queue.Rows() < orderedAhead+order.MaxRoundRows(&c.asg.Spec.Train)
 }
 
 // nextRounds returns the rounds that the lanes can be granted next.
-func (c *Core) nextRounds() order.Rounds {
+func (c *Core) nextRounds() order.EqualSizeRounds {
 	q := c.log.queue
 	last := c.cfg.End != nil && q.Rank()+q.Rows() >= c.log.end
 	return order.Next(&c.asg.Spec, q.Rank()-c.log.first, q.Rows(), last || q.Rank() < c.log.due)
 }
 
-// offerLanes sets the lanes' offers to their shares of the next rounds.
-func (c *Core) offerLanes() {
-	if c.lanes() == 0 {
+// updateLaneOffers sets the lanes' offers to their shares of the next rounds.
+func (c *Core) updateLaneOffers() {
+	if c.laneCount() == 0 {
 		return
 	}
 	r := c.nextRounds()
-	for lane := range c.lanes() {
+	for lane := range c.laneCount() {
 		q := &c.parts[lane]
 		q.offers, q.atEnd = q.offers[:0], r.Count > 0 || c.log.caughtUp
 		if i := lane - r.FirstLane; r.Count > 0 && i >= 0 && i < r.Lanes {
@@ -104,12 +104,12 @@ func (c *Core) offerLanes() {
 	}
 }
 
-// grantLanesFree grants the lanes their next rounds at a staleness other than 0, and reports whether it did.
+// grantLanesAsync grants the lanes their next rounds at a staleness other than 0, and reports whether it did.
 // A positive staleness bounds the rounds that are granted after the oldest unfinished one.
-func (c *Core) grantLanesFree() bool {
-	c.offerLanes()
+func (c *Core) grantLanesAsync() bool {
+	c.updateLaneOffers()
 	run, rows := tidemill.Run{Count: 1 << 40}, int64(0)
-	for lane := range c.lanes() {
+	for lane := range c.laneCount() {
 		q := &c.parts[lane]
 		if !q.joined {
 			return false
@@ -140,7 +140,7 @@ func (c *Core) grantLanesFree() bool {
 // unfinishedRounds returns the number of granted rounds, counted from the oldest one that some lane has not finished.
 func (c *Core) unfinishedRounds() (n int64) {
 	for _, run := range c.tail {
-		if !c.hasLanes(&run) {
+		if !c.runIncludesLanes(&run) {
 			continue
 		}
 		finished := int64(0)
@@ -155,36 +155,38 @@ func (c *Core) unfinishedRounds() (n int64) {
 	return n
 }
 
-// hasLanes reports whether a run of granted batches includes batches from the merged log, which lanes train.
-func (c *Core) hasLanes(run *tidemill.Run) bool { return run.Parts[0].Partition < c.lanes() }
+// runIncludesLanes reports whether a run of granted batches includes batches from the merged log, which lanes train.
+func (c *Core) runIncludesLanes(run *tidemill.Run) bool {
+	return run.Parts[0].Partition < c.laneCount()
+}
 
-// takeSpan removes the rows of a run of batches that is being granted from the queue of merged rows, and returns their
+// dequeueMergedRows removes the rows of a run of batches that is being granted from the queue of merged rows, and returns their
 // range of the merged log.
-func (c *Core) takeSpan(run *tidemill.Run) order.Span {
-	if !c.hasLanes(run) {
+func (c *Core) dequeueMergedRows(run *tidemill.Run) order.Span {
+	if !c.runIncludesLanes(run) {
 		return order.Span{}
 	}
 	m := &c.log
-	span := m.queue.Take(run.Count * order.LaneShareOf(run, 0, c.lanes()).Every)
+	span := m.queue.Take(run.Count * order.LaneShareOf(run, 0, c.laneCount()).Every)
 	m.tail = append(m.tail, span)
 	m.since.Rows, m.since.Picks = m.since.Rows+span.Rows, append(m.since.Picks, span.Picks...)
 	c.wanted = c.wanted || len(m.since.Picks) > mostOrderBytes
 	return span
 }
 
-// grantTo returns the effect that grants a run of batches to one of its lanes or partitions. span is the run's range of
+// grantEffectFor returns the effect that grants a run of batches to one of its lanes or partitions. span is the run's range of
 // the merged log.
-func (c *Core) grantTo(part int, run tidemill.Run, span order.Span) Effect {
+func (c *Core) grantEffectFor(part int, run tidemill.Run, span order.Span) Effect {
 	q := &c.parts[part]
 	e := Effect{Kind: Grant, Member: q.owner.Member, Partition: part, Run: run, Next: q.next}
-	if part < c.lanes() {
+	if part < c.laneCount() {
 		e.Order, e.Floor = span, c.log.tail[0].Rank
 	}
 	return e
 }
 
-// cutLog returns the order of the rows since the last cut, and starts recording the order for the next.
-func (c *Core) cutLog() order.Span {
+// takeRowOrderSinceCut returns the order of the rows since the last cut, and starts recording the order for the next.
+func (c *Core) takeRowOrderSinceCut() order.Span {
 	m := &c.log
 	since := m.since
 	if m.queue != nil {
@@ -195,7 +197,7 @@ func (c *Core) cutLog() order.Span {
 
 // grantedOffsets returns the cut below which everything is granted, by the job's partitions.
 func (c *Core) grantedOffsets() tidemill.Cut {
-	if c.lanes() == 0 {
+	if c.laneCount() == 0 {
 		return c.grantedCut()
 	}
 	return order.NewPartMap(&c.asg).Offsets(c.grantedCut(), c.log.queue.Cut())

@@ -11,22 +11,22 @@ import (
 // This file is the part of Core that pins a job's numeric profile. At staleness 0 all members of a job must compute
 // bit-identical results, so the profile changes only at a cut (PROTOCOL 18).
 
-// roster lists the live members, according to the last Members event.
-type roster struct {
+// liveMembers lists the live members, according to the last Members event.
+type liveMembers struct {
 	workers  map[string]int
 	ps       []string
 	profiles map[string][]string // each member's profiles, fastest first; a member without any is assumed to offer all
 }
 
 // supportsProfile reports whether a member can compute with a profile.
-func (r *roster) supportsProfile(member, profile string) bool {
+func (r *liveMembers) supportsProfile(member, profile string) bool {
 	have := r.profiles[member]
 	return profile == "" || len(have) == 0 || slices.Contains(have, profile)
 }
 
 // canHoldParameters reports whether a parameter server can hold the parameters of a job with the given numeric profile. With a GPU
 // profile, the server need not compute with that profile itself.
-func (r *roster) canHoldParameters(ps, profile string) bool {
+func (r *liveMembers) canHoldParameters(ps, profile string) bool {
 	return r.supportsProfile(ps, profile) || strings.HasPrefix(profile, tidemill.OnGPUs) && slices.Contains(r.profiles[ps], tidemill.Holding)
 }
 
@@ -94,8 +94,8 @@ func (c *Core) bestProfile() string {
 	return c.asg.Profile
 }
 
-// profileUnavailable reports whether the remaining members cannot run the job with its profile, but could with another.
-func (c *Core) profileUnavailable() bool {
+// needsOtherNumericProfile reports whether the remaining members cannot run the job with its profile, but could with another.
+func (c *Core) needsOtherNumericProfile() bool {
 	return c.cfg.Staleness == 0 && c.asg.Profile != "" && c.countProfileWorkers(c.asg.Profile) == 0 && c.bestProfile() != c.asg.Profile
 }
 

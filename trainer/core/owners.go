@@ -54,7 +54,7 @@ func (c *Core) partitionOwners() []string {
 func (c *Core) shardOwners(now []string) []string {
 	owners := Place(c.cfg.Job, len(now), c.targetServers(), nil, now)
 	if len(c.cfg.Dense) == len(owners) {
-		spreadDense(owners, c.cfg.Dense)
+		balanceDenseParameters(owners, c.cfg.Dense)
 	}
 	return owners
 }
@@ -62,10 +62,10 @@ func (c *Core) shardOwners(now []string) []string {
 // worthSwap is the minimum number of dense parameters by which a swap of two shards must relieve a server.
 const worthSwap = 1024
 
-// spreadDense evens out the servers' dense parameters, which every round pulls and pushes. It swaps pairs of shards, so
+// balanceDenseParameters evens out the servers' dense parameters, which every round pulls and pushes. It swaps pairs of shards, so
 // that each server keeps its number of shards. It stops when no swap relieves the more loaded of two servers by
 // worthSwap. dense is indexed by shard.
-func spreadDense(owners []string, dense []int) {
+func balanceDenseParameters(owners []string, dense []int) {
 	load := map[string]int{}
 	var heavy []int
 	for s, id := range owners {

@@ -60,7 +60,7 @@ func (c *Core) isAtQuietPoint() bool {
 
 // advancePlannedChanges carries out the planned changes as soon as possible. It reports whether granting must pause meanwhile.
 func (c *Core) advancePlannedChanges() bool {
-	c.nextMove()
+	c.startNextShardMove()
 	// Training continues while a change waits for a snapshot to be written (PROTOCOL 16). A job that has granted all
 	// its rows needs no more changes, except to add partitions for replayed rows.
 	if !c.isChangeReady() || c.bar != nil || c.ending != "" || c.hasGrantedAllRows() && len(c.plan.grow) == 0 {
@@ -72,9 +72,9 @@ func (c *Core) advancePlannedChanges() bool {
 	return c.writing || c.isChangeReady() || c.phase != phaseRunning
 }
 
-// allReported reports whether the owner of every lane and partition has joined, and has since offered batches or
+// allOwnersReported reports whether the owner of every lane and partition has joined, and has since offered batches or
 // reported the end of its log.
-func (c *Core) allReported() bool {
+func (c *Core) allOwnersReported() bool {
 	for p := range c.parts {
 		if q := &c.parts[p]; !q.joined || len(q.offers) == 0 && !q.atEnd {
 			return false
@@ -98,7 +98,7 @@ func (c *Core) writePlannedChanges() {
 	}
 	changed := c.addPlannedPartitions()
 	c.plan.partitions = false
-	if changed && c.lanes() == 0 && order.FirstLanes(&c.asg) != nil {
+	if changed && c.laneCount() == 0 && order.InitialLaneOffsets(&c.asg) != nil {
 		c.rewind() // the topic has grown beyond one partition, and the next generation merges them
 		return
 	}
@@ -140,9 +140,9 @@ func (c *Core) planShardOwners() {
 	}
 }
 
-// nextMove starts the handover of a shard whose target is another server. A leaving server hands over several
+// startNextShardMove starts the handover of a shard whose target is another server. A leaving server hands over several
 // at once, after the receiver has loaded the model for its first.
-func (c *Core) nextMove() {
+func (c *Core) startNextShardMove() {
 	p := &c.plan
 	if p.move != nil || p.hold || c.finalStateAtNextCut() != "" || len(p.target) != len(c.asg.Shards) {
 		return
@@ -196,9 +196,9 @@ func (c *Core) handleMoveProgress(ev *Event) {
 func (c *Core) addPlannedPartitions() bool {
 	a := &c.asg
 	raised := false
-	n, was := c.partitions(), c.partitions()
+	n, was := c.partitionCount(), c.partitionCount()
 	for _, o := range c.plan.grow {
-		if i := slices.IndexFunc(c.origins(), o.SameLog); i >= 0 {
+		if i := slices.IndexFunc(c.partitionOrigins(), o.SameLog); i >= 0 {
 			if i < len(a.Origins) && a.Origins[i].Topic != "" && o.End > a.Origins[i].End {
 				a.Origins[i].End, raised = o.End, true
 			}
@@ -219,15 +219,15 @@ func (c *Core) addPlannedPartitions() bool {
 		a.Partitions = append(a.Partitions, tidemill.Owner{})
 	}
 	c.plan.grow = nil
-	if c.lanes() > 0 {
-		c.growLog()
+	if c.laneCount() > 0 {
+		c.addPartitionsToMergedLog()
 	}
 	return n > was || raised
 }
 
-// origins returns the log that each of the job's partitions reads.
-func (c *Core) origins() []tidemill.Origin {
-	all := make([]tidemill.Origin, c.partitions())
+// partitionOrigins returns the log that each of the job's partitions reads.
+func (c *Core) partitionOrigins() []tidemill.Origin {
+	all := make([]tidemill.Origin, c.partitionCount())
 	for p := range all {
 		all[p] = c.asg.Origin(p)
 	}

@@ -17,7 +17,7 @@ func (c *Core) regrant(partition int, next int64) {
 	spans := c.log.tail
 	for _, run := range c.tail {
 		var span order.Span
-		if c.hasLanes(&run) {
+		if c.runIncludesLanes(&run) {
 			span, spans = spans[0], spans[1:]
 		}
 		q, ok := run.Part(partition)
@@ -31,15 +31,15 @@ func (c *Core) regrant(partition int, next int64) {
 		if skip >= run.Count {
 			continue
 		}
-		if partition < c.lanes() {
+		if partition < c.laneCount() {
 			skip = 0 // a lane gets the grant's entire range of the merged log, and skips the finished batches itself
 		}
-		c.emit(c.grantTo(partition, cutRun(run, skip), span))
+		c.emit(c.grantEffectFor(partition, dropFirstBatches(run, skip), span))
 	}
 }
 
-// cutRun returns run without its first k batches.
-func cutRun(run tidemill.Run, k int64) tidemill.Run {
+// dropFirstBatches returns run without its first k batches.
+func dropFirstBatches(run tidemill.Run, k int64) tidemill.Run {
 	parts := slices.Clone(run.Parts)
 	for i := range parts {
 		parts[i].First += k * parts[i].Step
@@ -53,8 +53,8 @@ func (c *Core) schedule() {
 		return
 	}
 	c.dropFinishedRuns()
-	c.offerLanes()
-	c.watchBacklog()
+	c.updateLaneOffers()
+	c.updateBacklog()
 	if c.bar != nil && len(c.bar.marked) < len(c.psIDs) || c.deltas.holds {
 		return // wait until all servers have reached the cut
 	}
@@ -74,11 +74,11 @@ func (c *Core) schedule() {
 	case c.cfg.Staleness == 0:
 		c.grantRounds()
 	default:
-		c.grantFree() // directly read partitions come first, or a backlog would keep replayed rows waiting
-		for c.grantLanesFree() {
+		c.grantPartitionsAsync() // directly read partitions come first, or a backlog would keep replayed rows waiting
+		for c.grantLanesAsync() {
 		}
 	}
-	if turn && c.plan.inARow > 0 && (still || c.allReported()) { // the pause between shard moves is over, because there are no rows to train
+	if turn && c.plan.inARow > 0 && (still || c.allOwnersReported()) { // the pause between shard moves is over, because there are no rows to train
 		c.plan.inARow = 0
 		if c.advancePlannedChanges() {
 			return
@@ -97,10 +97,10 @@ func (c *Core) hasGrantedAllRows() bool {
 	if c.cfg.End == nil {
 		return false
 	}
-	if c.lanes() > 0 && c.log.queue.Rank() < c.log.end {
+	if c.laneCount() > 0 && c.log.queue.Rank() < c.log.end {
 		return false
 	}
-	for i := c.lanes(); i < len(c.parts); i++ {
+	for i := c.laneCount(); i < len(c.parts); i++ {
 		p := c.partitionOf(i)
 		end := c.asg.Origin(p).End
 		if p < len(c.cfg.End) {
@@ -127,11 +127,11 @@ func (c *Core) finalStateAtNextCut() string {
 // hasReachedFinishPoint reports whether a job that was told to finish has granted all rows up to the position it had at that time.
 // After a rewind, these rows must first be granted again. A paused job grants no more, so the result is true for it.
 func (c *Core) hasReachedFinishPoint() bool {
-	if c.lanes() > 0 && c.log.queue.Rank() < c.until[:min(len(c.until), c.lanes())].Rows() {
+	if c.laneCount() > 0 && c.log.queue.Rank() < c.until[:min(len(c.until), c.laneCount())].Rows() {
 		return c.paused
 	}
 	for p, next := range c.until {
-		if p >= c.lanes() && p < len(c.parts) && c.parts[p].next < next {
+		if p >= c.laneCount() && p < len(c.parts) && c.parts[p].next < next {
 			return c.paused
 		}
 	}
@@ -177,8 +177,8 @@ func (c *Core) takeCut() {
 		}
 		cut[p] = c.parts[p].next
 	}
-	c.bar = &barrier{
-		number: c.number, cut: cut, offsets: c.grantedOffsets(), order: c.cutLog(), round: c.round - 1, sched: c.sched,
+	c.bar = &pendingSnapshot{
+		number: c.number, cut: cut, offsets: c.grantedOffsets(), order: c.takeRowOrderSinceCut(), round: c.round - 1, sched: c.sched,
 		marked: map[string]bool{}, written: map[string]bool{},
 	}
 	c.sched, c.rows, c.wanted = nil, 0, false
@@ -221,7 +221,7 @@ func (c *Core) handleCommitted(ev *Event) {
 	c.number++
 	// A bounded job with too many bad rows does not finish, so that they can be fixed and replayed first. A paused job
 	// does not finish by itself either: an operator must resume or finish it.
-	if spent := c.pauseIfOverBudget(ev); !spent && c.finalStateAtNextCut() != "" && (!c.paused || c.ending != "") && slices.Equal(b.cut, c.grantedCut()) {
+	if spent := c.pauseIfTooManyBadRows(ev); !spent && c.finalStateAtNextCut() != "" && (!c.paused || c.ending != "") && slices.Equal(b.cut, c.grantedCut()) {
 		c.asg.State = c.finalStateAtNextCut()
 		if c.ending == "" && ev.NoExamples != "" {
 			c.asg.State, c.asg.Reason = tidemill.JobFailed, ev.NoExamples
@@ -241,19 +241,19 @@ func (c *Core) grantedCut() tidemill.Cut {
 // grantRounds forms rounds, each with one batch of every partition that has one. It waits for a partition whose worker
 // has not reported the end of its log, so that a round's content depends on the stream and not on the workers' speed.
 func (c *Core) grantRounds() {
-	for c.formRounds(false) || c.formRounds(true) {
+	for c.grantNextRun(false) || c.grantNextRun(true) {
 	}
 }
 
-// formRounds grants the next series of rounds, and reports whether there was one. A partition that is to start in a
+// grantNextRun grants the next series of rounds, and reports whether there was one. A partition that is to start in a
 // later round is left out, unless the argument is true. The caller passes true when no other partition has rows,
 // because that later round would then never come.
-func (c *Core) formRounds(early bool) bool {
+func (c *Core) grantNextRun(early bool) bool {
 	var run tidemill.Run
 	run.Round = c.round
 	run.Count = 1 << 40
 	var perRound int64
-	c.offerLanes()
+	c.updateLaneOffers()
 	for p := range c.parts {
 		q := &c.parts[p]
 		if first := c.firstRound(p); first > c.round && !early {
@@ -296,7 +296,7 @@ func (c *Core) formRounds(early bool) bool {
 
 // firstRound returns the first round in which a lane or partition is trained.
 func (c *Core) firstRound(part int) int64 {
-	if part < c.lanes() {
+	if part < c.laneCount() {
 		return 0
 	}
 	return c.asg.Origin(c.partitionOf(part)).Round
@@ -320,20 +320,20 @@ func (c *Core) grantable(q *workUnit) int64 {
 	return room
 }
 
-// grantFree grants batches to each partition independently, at most Staleness batches ahead of the slowest active
+// grantPartitionsAsync grants batches to each partition independently, at most Staleness batches ahead of the slowest active
 // partition (Ho et al., NIPS 2013). A negative staleness removes that bound.
-func (c *Core) grantFree() {
+func (c *Core) grantPartitionsAsync() {
 	left := c.untilCut()
 	for progress := true; progress; {
 		progress = false
 		slowest := int64(1) << 62
-		for p := c.lanes(); p < len(c.parts); p++ {
+		for p := c.laneCount(); p < len(c.parts); p++ {
 			q := &c.parts[p]
 			if q.joined && (len(q.offers) > 0 || q.issued > q.done) {
 				slowest = min(slowest, q.done)
 			}
 		}
-		for p := c.lanes(); p < len(c.parts); p++ {
+		for p := c.laneCount(); p < len(c.parts); p++ {
 			q := &c.parts[p]
 			if !q.joined || len(q.offers) == 0 {
 				continue
@@ -376,11 +376,11 @@ func (c *Core) grant(run tidemill.Run) {
 	c.plan.inARow = 0
 	c.tail = append(c.tail, run)
 	if c.cfg.Staleness == 0 { // only at staleness 0 are there rounds that can be replayed
-		c.sched = c.sched.Append(cutRun(run, 0))
+		c.sched = c.sched.Append(dropFirstBatches(run, 0))
 	}
-	span := c.takeSpan(&run)
+	span := c.dequeueMergedRows(&run)
 	for _, p := range run.Parts {
-		c.emit(c.grantTo(p.Partition, run, span))
+		c.emit(c.grantEffectFor(p.Partition, run, span))
 	}
 }
 
@@ -388,7 +388,7 @@ func (c *Core) grant(run tidemill.Run) {
 func (c *Core) dropFinishedRuns() {
 	keep, spans := c.tail[:0], 0
 	for _, run := range c.tail {
-		open := spans > 0 && c.hasLanes(&run) // grants from the merged log are dropped in order, so keep this one if an earlier one is unfinished
+		open := spans > 0 && c.runIncludesLanes(&run) // grants from the merged log are dropped in order, so keep this one if an earlier one is unfinished
 		for _, p := range run.Parts {
 			if c.parts[p.Partition].acked < p.First+run.Count*p.Step {
 				open = true
@@ -398,7 +398,7 @@ func (c *Core) dropFinishedRuns() {
 			continue
 		}
 		keep = append(keep, run)
-		if c.hasLanes(&run) {
+		if c.runIncludesLanes(&run) {
 			spans++
 		}
 	}
@@ -408,7 +408,7 @@ func (c *Core) dropFinishedRuns() {
 	if c.cfg.Staleness == 0 {
 		return
 	}
-	for p := c.lanes(); p < len(c.parts); p++ {
+	for p := c.laneCount(); p < len(c.parts); p++ {
 		q := &c.parts[p]
 		out := int64(0)
 		for _, run := range c.tail {

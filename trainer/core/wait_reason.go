@@ -26,26 +26,26 @@ func (c *Core) Awaits() Wait {
 		return Wait{}
 	}
 	if who := c.describeOwners(func(p *workUnit) bool { return !p.joined }); who != "" {
-		return Wait{fmt.Sprintf("%s to take up partitions, which requires access to the topic and the shards to be restored on %s", who, nameMembers("ps", c.psIDs)), int64(c.asg.Generation)}
+		return Wait{fmt.Sprintf("%s to take up partitions, which requires access to the topic and the shards to be restored on %s", who, formatMemberList("ps", c.psIDs)), int64(c.asg.Generation)}
 	}
 	b := c.bar
 	switch {
 	case b != nil && b.commits:
 		return Wait{fmt.Sprintf("the object store, to commit snapshot %d", b.number), 0}
 	case b != nil && len(b.marked) == len(c.psIDs):
-		return Wait{fmt.Sprintf("%s to write snapshot %d to the object store", c.serversNotIn(b.written), b.number), 0}
+		return Wait{fmt.Sprintf("%s to write snapshot %d to the object store", c.describePendingServers(b.written), b.number), 0}
 	}
 	var acked int64
 	for p := range c.parts {
 		acked += c.parts[p].acked
 	}
 	if who := c.describeOwners(func(p *workUnit) bool { return p.acked < p.next }); who != "" {
-		return Wait{fmt.Sprintf("%s and %s to train the batches that were granted", who, nameMembers("ps", c.psIDs)), acked}
+		return Wait{fmt.Sprintf("%s and %s to train the batches that were granted", who, formatMemberList("ps", c.psIDs)), acked}
 	}
 	if b != nil {
-		return Wait{fmt.Sprintf("%s to begin snapshot %d", c.serversNotIn(b.marked), b.number), 0}
+		return Wait{fmt.Sprintf("%s to begin snapshot %d", c.describePendingServers(b.marked), b.number), 0}
 	}
-	if c.lanes() > 0 && len(c.parts) > 0 && !c.parts[0].atEnd && !c.paused {
+	if c.laneCount() > 0 && len(c.parts) > 0 && !c.parts[0].atEnd && !c.paused {
 		return Wait{"the stream, to read the topic and order its rows", acked}
 	}
 	if who := c.describeOwners(func(p *workUnit) bool { return len(p.offers) == 0 && !p.atEnd }); who != "" && !c.paused {
@@ -63,16 +63,16 @@ func (c *Core) describeOwners(match func(*workUnit) bool) string {
 		}
 	}
 	slices.Sort(names)
-	return nameMembers("worker", slices.Compact(names))
+	return formatMemberList("worker", slices.Compact(names))
 }
 
-// serversNotIn names the job's parameter servers that are not done.
-func (c *Core) serversNotIn(done map[string]bool) string {
-	return nameMembers("ps", slices.DeleteFunc(slices.Clone(c.psIDs), func(id string) bool { return done[id] }))
+// describePendingServers names the job's parameter servers that are not done.
+func (c *Core) describePendingServers(done map[string]bool) string {
+	return formatMemberList("ps", slices.DeleteFunc(slices.Clone(c.psIDs), func(id string) bool { return done[id] }))
 }
 
-// nameMembers lists the first few members of a role, for a message.
-func nameMembers(role string, names []string) string {
+// formatMemberList lists the first few members of a role, for a message.
+func formatMemberList(role string, names []string) string {
 	const most = 3
 	switch {
 	case len(names) == 0:

@@ -80,7 +80,7 @@ func (s *grpcService) Link(stream grpc.BidiStreamingServer[trainerpb.Up, trainer
 	// any report that the goroutine still delivers.
 	ended := make(chan error, 1)
 	go func() {
-		ended <- takeReports(stream, link)
+		ended <- forwardReports(stream, link)
 		cancel() // closes the link, which ends link.Recv below
 	}()
 	var parcels rowsEncoder
@@ -118,8 +118,8 @@ func sendRows(stream grpc.ServerStream, parcels *rowsEncoder, g *wire.Grant) err
 	return nil
 }
 
-// takeReports forwards the worker's reports to link until the stream ends.
-func takeReports(stream grpc.BidiStreamingServer[trainerpb.Up, trainerpb.Down], link wire.Link) error {
+// forwardReports forwards the worker's reports to link until the stream ends.
+func forwardReports(stream grpc.BidiStreamingServer[trainerpb.Up, trainerpb.Down], link wire.Link) error {
 	for {
 		up, err := stream.Recv()
 		if errors.Is(err, io.EOF) {

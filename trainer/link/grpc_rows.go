@@ -85,7 +85,7 @@ func (u *rowsDecoder) decode(m *trainerpb.Parcel) (b tidemill.Batch, err error) 
 		*d = rows.NewDecoder(schema, nil)
 	}
 	if *d == nil {
-		return b, badParcel("it has no schema")
+		return b, errBadRowsMessage("it has no schema")
 	}
 	if b.Rows, err = (*d).Decode(m.GetRows()); err != nil {
 		return b, err
@@ -93,7 +93,7 @@ func (u *rowsDecoder) decode(m *trainerpb.Parcel) (b tidemill.Batch, err error) 
 	b.Range = tidemill.Range{First: m.GetFirst(), Next: m.GetNext()}
 	gaps := m.GetGaps()
 	if b.Range.First < 0 || b.Range.Empty() || b.Range.Next-b.Range.First != b.Rows.NumRows()+int64(len(gaps)) || b.Range.Next-b.Range.First > maxParcel {
-		return b, badParcel("its rows and gaps do not fill its offsets")
+		return b, errBadRowsMessage("its rows and gaps do not fill its offsets")
 	}
 	if len(gaps) > 0 {
 		b.Offsets = make([]int64, 0, b.Rows.NumRows())
@@ -106,13 +106,13 @@ func (u *rowsDecoder) decode(m *trainerpb.Parcel) (b tidemill.Batch, err error) 
 		}
 	}
 	if len(gaps) > 0 {
-		return b, badParcel("its gaps are not in ascending order")
+		return b, errBadRowsMessage("its gaps are not in ascending order")
 	}
 	gaps = m.GetGaps()
 	for _, r := range m.GetSkipped() {
 		at, found := slices.BinarySearch(gaps, r.GetOffset())
 		if !found {
-			return b, badParcel("a skipped record is not at a gap")
+			return b, errBadRowsMessage("a skipped record is not at a gap")
 		}
 		gaps = gaps[at+1:]
 		b.Bad = append(b.Bad, tidemill.BadRecord{Offset: r.GetOffset(), Cause: r.GetCause(), Reason: r.GetReason()})
@@ -123,6 +123,6 @@ func (u *rowsDecoder) decode(m *trainerpb.Parcel) (b tidemill.Batch, err error) 
 	return b, nil
 }
 
-func badParcel(what string) error {
+func errBadRowsMessage(what string) error {
 	return fmt.Errorf("trainer: parcel: %s: %w", what, tidemill.ErrCorrupt)
 }

@@ -186,7 +186,7 @@ func (c *Core) Step(ev *Event) []Effect {
 	}
 	switch {
 	case c.phase == phaseIdle && (c.pushes.wait == 0 || c.canPullBeforeAck()):
-		c.start()
+		c.startNextBatch()
 	case c.phase == phasePulling && c.asked.wait == 0 && c.pushes.wait == 0:
 		// Wait for the pushes too, because computing overwrites the gradient that a retried push would send.
 		c.phase = phaseComputing
@@ -246,7 +246,7 @@ func (c *Core) handleReply(r *serverRequests, kind EffectKind, ev *Event) bool {
 
 // Repeats reports whether a request to a parameter server that failed with err should be retried unchanged.
 func Repeats(err error) bool {
-	return wire.Transient(err) && !errors.Is(err, tidemill.ErrFenced) && !errors.Is(err, tidemill.ErrConflict)
+	return wire.IsTransient(err) && !errors.Is(err, tidemill.ErrFenced) && !errors.Is(err, tidemill.ErrConflict)
 }
 
 // abort ends the core after an error that a retry cannot fix. Only a permanent error fails the job.
@@ -255,7 +255,7 @@ func (c *Core) abort(rng tidemill.Range, err error) {
 	switch {
 	case errors.Is(err, tidemill.ErrFenced):
 		c.emit(Effect{Kind: Over, Err: err})
-	case wire.Transient(err):
+	case wire.IsTransient(err):
 		// After ErrConflict, one server has applied a round that others lack. After any other transient error, the
 		// batch is half computed and cannot be read again.
 		c.emit(Effect{Kind: Torn})
@@ -326,14 +326,14 @@ func (c *Core) enqueueGrant(run tidemill.Run) {
 	c.recordGrantArrival()
 }
 
-// start takes the next granted batch.
-func (c *Core) start() {
+// startNextBatch takes the next granted batch.
+func (c *Core) startNextBatch() {
 	if len(c.queue) == 0 {
 		return
 	}
 	run := &c.queue[0]
 	p, _ := run.Part(c.cfg.Partition)
-	if !sameMembers(c.cur.Members, run.Parts) {
+	if !samePartitions(c.cur.Members, run.Parts) {
 		// Allocate a new slice, because a push in progress may still reference the old one.
 		c.cur.Members = make([]int, len(run.Parts))
 		for i, q := range run.Parts {
@@ -355,7 +355,7 @@ func (c *Core) start() {
 	c.sendAll(&c.asked, SendPull)
 }
 
-func sameMembers(m []int, parts []tidemill.PartRun) bool {
+func samePartitions(m []int, parts []tidemill.PartRun) bool {
 	return slices.EqualFunc(m, parts, func(a int, p tidemill.PartRun) bool { return a == p.Partition })
 }
 

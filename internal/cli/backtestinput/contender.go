@@ -19,8 +19,8 @@ import (
 	"github.com/tidemill/tidemill/internal/sql"
 )
 
-// jobText fetches the job file of a job that runs or ran in the cluster.
-func (in *resolver) jobText(ctx context.Context, job string) ([]byte, error) {
+// fetchJobFile fetches the job file of a job that runs or ran in the cluster.
+func (in *resolver) fetchJobFile(ctx context.Context, job string) ([]byte, error) {
 	if in.cluster == nil {
 		c, err := in.Target.Connect()
 		if err != nil {
@@ -28,7 +28,7 @@ func (in *resolver) jobText(ctx context.Context, job string) ([]byte, error) {
 		}
 		in.cluster, in.closers = c, append(in.closers, c.Close)
 	}
-	text, err := connect.CallJob(ctx, in.cluster, job, in.cluster.Jobs.Spec)
+	text, err := connect.CallJobService(ctx, in.cluster, job, in.cluster.Jobs.Spec)
 	if errors.Is(err, tidemill.ErrUnavailable) {
 		err = fmt.Errorf("there is no file %s, so it is looked up in the cluster: %w", job, err)
 	}
@@ -37,19 +37,19 @@ func (in *resolver) jobText(ctx context.Context, job string) ([]byte, error) {
 
 // contender returns the job or model file that an argument names.
 func (in *resolver) contender(ctx context.Context, name string) (*backtest.Contender, error) {
-	if !input.IsFile(name) {
+	if !input.IsFileArgument(name) {
 		return in.clusterJob(ctx, name)
 	}
 	if !isJobFile(name) {
-		data, err := input.ReadModel(name)
+		data, err := input.ReadForeignModel(name)
 		if err != nil {
 			return nil, err
 		}
-		err = modelkind.CheckTrained(data)
+		err = modelkind.CheckReadableModel(data)
 		if err == nil {
 			o := in.Import
 			o.File = filepath.Base(name)
-			return backtest.ModelFile(name, data, o), nil
+			return backtest.ContenderFromModelFile(name, data, o), nil
 		}
 		if _, notYAML := spec.Parse(spec.ToUTF8(data), name); notYAML != nil && !sql.LooksLikeStatement(data) {
 			return nil, fmt.Errorf("%s is neither a job file nor a model file (a file of rows comes last, after a JOB): %w", name, err)
@@ -69,11 +69,11 @@ func (in *resolver) contender(ctx context.Context, name string) (*backtest.Conte
 	if err != nil {
 		return nil, err
 	}
-	return c, attachFiles(c, text, name)
+	return c, attachGraphAndModelFiles(c, text, name)
 }
 
-// attachFiles reads the graph file and the model files that a job file refers to, and attaches them to c.
-func attachFiles(c *backtest.Contender, text []byte, name string) error {
+// attachGraphAndModelFiles reads the graph file and the model files that a job file refers to, and attaches them to c.
+func attachGraphAndModelFiles(c *backtest.Contender, text []byte, name string) error {
 	yaml, located, err := jobfile.AsYAML(text, name)
 	if err != nil {
 		return err
@@ -98,7 +98,7 @@ func attachFiles(c *backtest.Contender, text []byte, name string) error {
 
 // clusterJob returns a job of the cluster. Its graph file and model files come from the object store.
 func (in *resolver) clusterJob(ctx context.Context, name string) (*backtest.Contender, error) {
-	text, err := in.jobText(ctx, name)
+	text, err := in.fetchJobFile(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +110,7 @@ func (in *resolver) clusterJob(ctx context.Context, name string) (*backtest.Cont
 	if err != nil || doc.Spec.Architecture.Kind != tidemill.Graph && len(expr.ScoredFileNames(doc.Spec)) == 0 {
 		return c, err
 	}
-	stored, err := in.storedSpec(ctx, name)
+	stored, err := in.newestVersionSpec(ctx, name)
 	if err != nil {
 		return nil, fmt.Errorf("the files that job %s needs are found through its versions; name its job file instead: %w", name, err)
 	}
@@ -136,8 +136,8 @@ func (in *resolver) clusterJob(ctx context.Context, name string) (*backtest.Cont
 	return c, nil
 }
 
-// storedSpec returns the spec of the newest version that a job has trained.
-func (in *resolver) storedSpec(ctx context.Context, job string) (*tidemill.Spec, error) {
+// newestVersionSpec returns the spec of the newest version that a job has trained.
+func (in *resolver) newestVersionSpec(ctx context.Context, job string) (*tidemill.Spec, error) {
 	c := in.cluster
 	versions, err := c.Versions(ctx, job, false)
 	if err != nil {

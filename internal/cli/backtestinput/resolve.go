@@ -66,7 +66,7 @@ func (in *resolver) close() {
 func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.Config) error {
 	rows := in.Rows
 	if last := len(given) - 1; rows == "" && last > 0 {
-		if isRows, err := in.namesRows(ctx, given[last]); err != nil {
+		if isRows, err := in.lastArgIsRowSource(ctx, given[last]); err != nil {
 			return err
 		} else if isRows {
 			given, rows = given[:last], given[last]
@@ -105,10 +105,10 @@ func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.C
 		return tidemill.Invalid("--label applies only if every JOB is a model file; here they predict the label of %s", "leave it out", first.Name)
 	case joined == nil && in.Labels != "":
 		return tidemill.Invalid("--labels is for a statement with a label join, and no JOB is one", "leave it out")
-	case first != nil && first.Stream.Kafka != nil && (rows == "" || rows == first.Stream.Topic && !input.IsFile(rows)):
-		cfg.Rows, err = in.kafkaTopic(ctx, first.Draft())
+	case first != nil && first.Stream.Kafka != nil && (rows == "" || rows == first.Stream.Topic && !input.IsFileArgument(rows)):
+		cfg.Rows, err = in.kafkaTopicSource(ctx, first.SpecBeforeDefaults())
 	case rows == "":
-		cfg.Rows, err = in.topic(ctx, first.Stream)
+		cfg.Rows, err = in.streamTopicSource(ctx, first.Stream)
 	default:
 		cfg.Rows, err = in.source(ctx, rows, file.Format(in.Format))
 	}
@@ -117,7 +117,7 @@ func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.C
 	case in.Labels != "":
 		cfg.Labels, err = in.source(ctx, in.Labels, "")
 	default:
-		if cfg.Labels, err = in.topic(ctx, &tidemill.StreamSpec{Topic: joined.Join.Labels}); err != nil {
+		if cfg.Labels, err = in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: joined.Join.Labels}); err != nil {
 			err = fmt.Errorf("the labels of %s (--labels names a file with them): %w", joined.Name, err)
 		}
 	}
@@ -129,11 +129,11 @@ func isJobFile(name string) bool {
 	return slices.Contains([]string{".yaml", ".yml", ".sql"}, strings.ToLower(filepath.Ext(name)))
 }
 
-// namesRows reports whether the last argument names the rows rather than another JOB. If a job and a topic have the same
+// lastArgIsRowSource reports whether the last argument names the rows rather than another JOB. If a job and a topic have the same
 // name, the name means the job.
-func (in *resolver) namesRows(ctx context.Context, name string) (bool, error) {
-	if !input.IsFile(name) {
-		text, err := in.jobText(ctx, name)
+func (in *resolver) lastArgIsRowSource(ctx context.Context, name string) (bool, error) {
+	if !input.IsFileArgument(name) {
+		text, err := in.fetchJobFile(ctx, name)
 		if errors.Is(err, tidemill.ErrNotFound) {
 			return true, nil
 		}
@@ -145,7 +145,7 @@ func (in *resolver) namesRows(ctx context.Context, name string) (bool, error) {
 	if ext := strings.ToLower(filepath.Ext(name)); ext != ".json" && ext != ".txt" && in.Format == "" {
 		return true, nil
 	}
-	data, err := input.ReadModel(name) // LightGBM and XGBoost files end in .txt and .json, as tables do
+	data, err := input.ReadForeignModel(name) // LightGBM and XGBoost files end in .txt and .json, as tables do
 	if err == nil {
 		_, err = foreign.Read(data)
 	}
@@ -154,16 +154,16 @@ func (in *resolver) namesRows(ctx context.Context, name string) (bool, error) {
 
 // source returns the rows of a file, or of a topic of the cluster.
 func (in *resolver) source(ctx context.Context, name string, format file.Format) (*backtest.Source, error) {
-	if !input.IsFile(name) {
-		return in.topic(ctx, &tidemill.StreamSpec{Topic: name})
+	if !input.IsFileArgument(name) {
+		return in.streamTopicSource(ctx, &tidemill.StreamSpec{Topic: name})
 	}
 	opts := in.Read
 	opts.Format = format
 	return backtest.File(name, opts, func(warning string) { in.Console.Notef("%s: %s", name, warning) }), input.Check([]string{name})
 }
 
-// kafkaTopic returns the rows of a job's topic in Kafka.
-func (in *resolver) kafkaTopic(ctx context.Context, job *tidemill.Spec) (*backtest.Source, error) {
+// kafkaTopicSource returns the rows of a job's topic in Kafka.
+func (in *resolver) kafkaTopicSource(ctx context.Context, job *tidemill.Spec) (*backtest.Source, error) {
 	topic, disconnect, err := in.Target.OpenKafkaTopic(ctx, in.Console, job)
 	if err != nil {
 		return nil, err
@@ -172,8 +172,8 @@ func (in *resolver) kafkaTopic(ctx context.Context, job *tidemill.Spec) (*backte
 	return backtest.TopicSource(ctx, topic)
 }
 
-// topic returns the rows of a topic in the cluster's stream.
-func (in *resolver) topic(ctx context.Context, s *tidemill.StreamSpec) (*backtest.Source, error) {
+// streamTopicSource returns the rows of a topic in the cluster's stream.
+func (in *resolver) streamTopicSource(ctx context.Context, s *tidemill.StreamSpec) (*backtest.Source, error) {
 	if in.stream == nil {
 		stream, disconnect, err := in.Target.OpenStream(ctx, in.StreamURL)
 		if err != nil {

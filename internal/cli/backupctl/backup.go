@@ -34,7 +34,7 @@ func Take(ctx context.Context, o TakeOptions) (none backup.TakeResult, err error
 		return none, err
 	}
 	defer closeStore()
-	id, err := node.ClusterOf(ctx, nc)
+	id, err := node.ClusterNameOfStream(ctx, nc)
 	if err != nil {
 		return none, err
 	}

@@ -13,11 +13,11 @@ import (
 // the rows that the active stream lacks, and returns their number. If url is empty, RecoverRows uses the address that was
 // recorded in dir when the cluster refused that directory in favour of another copy of the stream.
 func RecoverRows(ctx context.Context, p *connect.Target, url, dir string) (int64, error) {
-	rival, _, err := node.ReadRival(dir)
+	rival, _, err := node.ReadOtherStreamHost(dir)
 	if err != nil {
 		return 0, err
 	}
-	own, done, err := node.OpenCopy(ctx, dir)
+	own, done, err := node.OpenOfflineStream(ctx, dir)
 	if err != nil {
 		return 0, err
 	}

@@ -64,7 +64,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*RestoreResult, error) {
 		return nil, err
 	}
 	defer func() { _ = unlock() }()
-	if target.Store, err = openPlace(ctx, cmp.Or(o.StoreURL, filepath.Join(dir, "store")), snapshot.FullAccess); err != nil {
+	if target.Store, err = openLocation(ctx, cmp.Or(o.StoreURL, filepath.Join(dir, "store")), snapshot.FullAccess); err != nil {
 		return nil, err
 	}
 	defer target.Store.Close()

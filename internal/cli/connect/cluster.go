@@ -20,9 +20,9 @@ type Cluster struct {
 	Conn    *grpc.ClientConn
 	Addr    string
 	cmd     link.Commander
-	Jobs    *api.Client     // client of the job service; use it through CallWithRetry or CallJob
-	Judge   judge.Service   // client of the judge; use it through CallJudge
-	History quality.Service // client of the history service; use it through CallWithRetry or CallJob
+	Jobs    *api.Client     // client of the job service; use it through CallWithRetry or CallJobService
+	Judge   judge.Service   // client of the judge; use it through CallJudgeService
+	History quality.Service // client of the history service; use it through CallWithRetry or CallJobService
 }
 
 // Connect returns a connection to the target's node. The caller closes it.
@@ -51,9 +51,9 @@ func (c *Cluster) Command(ctx context.Context, job, verb string, args map[string
 		args = map[string]string{}
 	}
 	args["by"] = UserName()
-	data, err := WhileNotReady(ctx, ReadyTimeout, func() ([]byte, error) { return c.cmd.Command(ctx, job, verb, args) })
+	data, err := RetryWhileNotReady(ctx, ReadyTimeout, func() ([]byte, error) { return c.cmd.Command(ctx, job, verb, args) })
 	if err != nil {
-		return c.AddRemedy(ctx, err)
+		return c.AddUnreachableRemedy(ctx, err)
 	}
 	if v == nil {
 		return nil
@@ -68,35 +68,35 @@ func (c *Cluster) Command(ctx context.Context, job, verb string, args map[string
 func CallWithRetry[T any](ctx context.Context, c *Cluster, f func(ctx context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	v, err := WhileNotReady(ctx, ReadyTimeout, func() (T, error) { return f(ctx) })
+	v, err := RetryWhileNotReady(ctx, ReadyTimeout, func() (T, error) { return f(ctx) })
 	if err != nil {
-		err = c.AddRemedy(ctx, err)
+		err = c.AddUnreachableRemedy(ctx, err)
 	}
 	return v, err
 }
 
-// CallJob calls f with the name of a job or model. As in CallWithRetry, it applies a time limit and retries while the cluster
+// CallJobService calls f with the name of a job or model. As in CallWithRetry, it applies a time limit and retries while the cluster
 // has no leader.
-func CallJob[T any](ctx context.Context, c *Cluster, job string, f func(ctx context.Context, job string) (T, error)) (T, error) {
+func CallJobService[T any](ctx context.Context, c *Cluster, job string, f func(ctx context.Context, job string) (T, error)) (T, error) {
 	return CallWithRetry(ctx, c, func(ctx context.Context) (T, error) { return f(ctx, job) })
 }
 
-// CallJudge runs f, a call to the judge's service, with a time limit, and retries while the cluster has no leader. If
-// the node is too old to have that service, CallJudge sends verb and args through the untyped Command RPC instead.
-func CallJudge[T any](ctx context.Context, c *Cluster, verb string, args map[string]string, f func(ctx context.Context) (T, error)) (T, error) {
+// CallJudgeService runs f, a call to the judge's service, with a time limit, and retries while the cluster has no leader. If
+// the node is too old to have that service, CallJudgeService sends verb and args through the untyped Command RPC instead.
+func CallJudgeService[T any](ctx context.Context, c *Cluster, verb string, args map[string]string, f func(ctx context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	v, err := WhileNotReady(ctx, ReadyTimeout, func() (T, error) { return f(ctx) })
+	v, err := RetryWhileNotReady(ctx, ReadyTimeout, func() (T, error) { return f(ctx) })
 	switch {
 	case rpc.Unimplemented(err):
 		err = c.Command(ctx, "", verb, args, &v)
 	case err != nil:
-		err = c.AddRemedy(ctx, err)
+		err = c.AddUnreachableRemedy(ctx, err)
 	}
 	return v, err
 }
 
-// AddRemedy adds a remedy to err if the node could not be reached.
-func (c *Cluster) AddRemedy(ctx context.Context, err error) error {
+// AddUnreachableRemedy adds a remedy to err if the node could not be reached.
+func (c *Cluster) AddUnreachableRemedy(ctx context.Context, err error) error {
 	return ExplainUnreachable(ctx, err, "node", c.Addr, "--server")
 }

@@ -29,7 +29,7 @@ func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error)
 		}
 		url = info.Stream
 		if access == (broker.Access{}) {
-			if access, err = broker.ReadAccess(DataDir(p.DataDir)); err != nil {
+			if access, err = broker.ReadCredentials(DataDir(p.DataDir)); err != nil {
 				return nil, err
 			}
 		}
@@ -63,7 +63,7 @@ func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error)
 	if errors.Is(err, tidemill.ErrInvalid) {
 		return nil, err
 	}
-	if own := p.OnlyRights(); errors.Is(err, tidemill.ErrDenied) && len(own) > 0 && access == (broker.Access{}) {
+	if own := p.CertificateRights(); errors.Is(err, tidemill.ErrDenied) && len(own) > 0 && access == (broker.Access{}) {
 		return nil, own.DeniedError("the role admin (the stream's own port ignores rights; produce and delete reach a node with --server instead)")
 	}
 	if errors.Is(err, tidemill.ErrDenied) {
@@ -73,7 +73,7 @@ func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error)
 		return nil, fmt.Errorf("no stream answers at %s; start a node with `tidemill start`, or name one with --stream-url or --data-dir: %w", url, err)
 	}
 	if err == nil && own {
-		if err = node.CheckStream(dctx, nc, DataDir(p.DataDir)); err != nil {
+		if err = node.CheckStreamBelongsToCluster(dctx, nc, DataDir(p.DataDir)); err != nil {
 			nc.Close()
 			return nil, err
 		}

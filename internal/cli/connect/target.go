@@ -109,7 +109,7 @@ func (p *Target) Dial(addr string) (*grpc.ClientConn, error) {
 	if err := p.Security.Validate(); err != nil {
 		return nil, err
 	}
-	cfg := rpc.ClientConfig{Protocols: node.DefaultProtocols()}
+	cfg := rpc.ClientConfig{Protocols: node.SupportedProtocolVersions()}
 	if p.Security.TLS() {
 		creds, err := p.Security.ClientCredentials()
 		if err != nil {
@@ -150,8 +150,8 @@ func ExplainUnreachable(ctx context.Context, err error, who, addr, flag string) 
 	return fmt.Errorf("cannot connect to the %s at %s: %s; check --tls-cert, --tls-key and --tls-ca: %w", who, addr, why, tidemill.ErrUnavailable)
 }
 
-// WhileNotReady retries f with back-off while it returns ErrNotReady, for at most the given time.
-func WhileNotReady[T any](ctx context.Context, most time.Duration, f func() (T, error)) (T, error) {
+// RetryWhileNotReady retries f with back-off while it returns ErrNotReady, for at most the given time.
+func RetryWhileNotReady[T any](ctx context.Context, most time.Duration, f func() (T, error)) (T, error) {
 	begin, wait := time.Now(), retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}
 	for {
 		v, err := f()

@@ -15,9 +15,9 @@ import (
 	"github.com/tidemill/tidemill/internal/topics"
 )
 
-// OnlyRights returns the permissions that the command's TLS certificate lists. It returns nil if the certificate has a
+// CertificateRights returns the permissions that the command's TLS certificate lists. It returns nil if the certificate has a
 // role that may connect directly to the embedded stream.
-func (p *Target) OnlyRights() rights.Set {
+func (p *Target) CertificateRights() rights.Set {
 	own, _, err := p.Security.ReadOwnCert()
 	if err != nil || slices.ContainsFunc(own.Roles, func(role string) bool { return role != rpc.RoleClient }) {
 		return nil // Dial reports an unusable certificate later
@@ -25,10 +25,10 @@ func (p *Target) OnlyRights() rights.Set {
 	return own.Rights
 }
 
-// OpenTopics opens the stream for a command that only writes. If url is empty and the TLS certificate lists permissions
+// OpenStreamForWriting opens the stream for a command that only writes. If url is empty and the TLS certificate lists permissions
 // instead of a role, the writes go through a node. Otherwise it connects directly, with OpenStream.
-func (p *Target) OpenTopics(ctx context.Context, url string) (stream source.Stream, disconnect func(), err error) {
-	if url != "" || len(p.OnlyRights()) == 0 {
+func (p *Target) OpenStreamForWriting(ctx context.Context, url string) (stream source.Stream, disconnect func(), err error) {
+	if url != "" || len(p.CertificateRights()) == 0 {
 		return p.OpenStream(ctx, url)
 	}
 	c, err := p.Connect()
@@ -50,7 +50,7 @@ func (p *Target) changeTopic(ctx context.Context, stream source.Stream, topic so
 	}
 	defer c.Close()
 	node := topics.NewClient(c.Conn)
-	if !hasTopic(ctx, node, topic) {
+	if !nodeHasSameTopic(ctx, node, topic) {
 		return direct()
 	}
 	if err := byNode(node); !errors.Is(err, tidemill.ErrDenied) && status.Code(err) != codes.Unimplemented {
@@ -59,8 +59,8 @@ func (p *Target) changeTopic(ctx context.Context, stream source.Stream, topic so
 	return direct()
 }
 
-// hasTopic reports whether the node answers and has a topic with the same name and identity.
-func hasTopic(ctx context.Context, node *topics.Client, topic source.Info) bool {
+// nodeHasSameTopic reports whether the node answers and has a topic with the same name and identity.
+func nodeHasSameTopic(ctx context.Context, node *topics.Client, topic source.Info) bool {
 	ctx, cancel := context.WithTimeout(ctx, DialTimeout)
 	defer cancel()
 	t, err := node.Open(ctx, topic.Name)

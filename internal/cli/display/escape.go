@@ -7,19 +7,19 @@ import (
 	"unicode/utf8"
 )
 
-// Escaper is a writer that escapes control characters. Untrusted names and values could otherwise clear a terminal's
+// ControlCharEscaper is a writer that escapes control characters. Untrusted names and values could otherwise clear a terminal's
 // screen, set its title or hide text. The escapes have the form \u001b, so JSON output still decodes to the same value.
-type Escaper struct{ W io.Writer }
+type ControlCharEscaper struct{ W io.Writer }
 
-// UnescapedWriter returns the underlying writer of an Escaper, or w itself. It is for binary output and for drawing on a terminal.
+// UnescapedWriter returns the underlying writer of an ControlCharEscaper, or w itself. It is for binary output and for drawing on a terminal.
 func UnescapedWriter(w io.Writer) io.Writer {
-	if p, ok := w.(Escaper); ok {
+	if p, ok := w.(ControlCharEscaper); ok {
 		return p.W
 	}
 	return w
 }
 
-func (p Escaper) Write(b []byte) (int, error) {
+func (p ControlCharEscaper) Write(b []byte) (int, error) {
 	if !bytes.ContainsFunc(b, isControl) {
 		return p.W.Write(b)
 	}

@@ -34,7 +34,7 @@ func Table(w io.Writer, header string, rows [][]string) {
 // several tables that each repeat the first column.
 func PrintTable(w io.Writer, header []string, rows [][]string) {
 	rewrite := func(s string) string { return s }
-	if r, ok := w.(Rewriter); ok { // rewriting changes the width of a cell, so apply it before the layout
+	if r, ok := w.(RewritingWriter); ok { // rewriting changes the width of a cell, so apply it before the layout
 		w, rewrite = r.W, r.Rewrite
 	}
 	if header != nil {

@@ -36,7 +36,7 @@ func Wrap(text string, width int) []string {
 
 // Paragraph prints prefix and text, wrapped to Width. Continuation lines are indented by the width of prefix.
 func Paragraph(w io.Writer, prefix, text string) {
-	if r, ok := w.(Rewriter); ok {
+	if r, ok := w.(RewritingWriter); ok {
 		w, text = r.W, r.Rewrite(text)
 	}
 	for part := range strings.SplitSeq(text, "\n") {
@@ -47,14 +47,14 @@ func Paragraph(w io.Writer, prefix, text string) {
 	}
 }
 
-// Rewriter is a writer that passes the text of each write through Rewrite. Table, PrintTable and Paragraph apply Rewrite before they
+// RewritingWriter is a writer that passes the text of each write through Rewrite. Table, PrintTable and Paragraph apply Rewrite before they
 // break lines.
-type Rewriter struct {
+type RewritingWriter struct {
 	W       io.Writer
 	Rewrite func(string) string
 }
 
-func (r Rewriter) Write(p []byte) (int, error) {
+func (r RewritingWriter) Write(p []byte) (int, error) {
 	if _, err := io.WriteString(r.W, r.Rewrite(string(p))); err != nil {
 		return 0, err
 	}

@@ -15,7 +15,7 @@ func (e *checker) checkCertificate() {
 		return
 	}
 	now := e.cfg.Now()
-	if err := e.cfg.Security.CheckOwn(now, e.dialedHostNames(), nil); err != nil {
+	if err := e.cfg.Security.CheckOwnCert(now, e.dialedHostNames(), nil); err != nil {
 		e.addFinding(check, Fail, "%v", "create a new certificate, or correct --tls-cert, --tls-key and --tls-ca", err)
 		return
 	}

@@ -150,7 +150,7 @@ func (e *checker) checkRoles(members []wire.Session) {
 	} else {
 		e.addFinding("members", OK, "%s, all roles present", "", nodes)
 	}
-	if mixed := jobrecord.MixedReleases(members); mixed != "" {
+	if mixed := jobrecord.DescribeMixedReleases(members); mixed != "" {
 		e.addFinding("releases", Warn, "%s", "finish the upgrade: restart the older nodes with the newer program", mixed)
 	}
 }

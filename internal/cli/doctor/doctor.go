@@ -77,5 +77,5 @@ type checker struct {
 }
 
 func (e *checker) addFinding(check string, s Status, detail, remedy string, args ...any) {
-	e.found = append(e.found, Finding{Check: check, Status: s, Detail: errtext.WithoutKind(fmt.Sprintf(detail, args...)), Remedy: remedy})
+	e.found = append(e.found, Finding{Check: check, Status: s, Detail: errtext.StripErrorKinds(fmt.Sprintf(detail, args...)), Remedy: remedy})
 }

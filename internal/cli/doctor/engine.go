@@ -11,7 +11,7 @@ import (
 // checkEngines reports which compute engines this program has, and whether they load. A missing engine is not a fault,
 // because only jobs that request it are refused. A GPU that is present but cannot run a kernel is a warning.
 func (e *checker) checkEngines() {
-	for _, d := range model.Engines() {
+	for _, d := range model.EngineDrivers() {
 		check := "engine " + d.Name
 		var in *tidemill.InputError
 		var faults []error

@@ -36,7 +36,7 @@ type Options struct {
 	Read  file.Options // settings for reading Input if that is a file
 	// Output is the path of the table. Its extension selects the format.
 	Output     string
-	NewParquet input.NewParquet
+	NewParquet input.NewParquetWriterFunc
 
 	Target    connect.Target
 	StreamURL string // if set, replaces the stream URL that Target finds
@@ -91,16 +91,16 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := jobfile.HoldModels(doc, o.Job); err != nil {
+	if err := jobfile.LoadScoreModels(doc, o.Job); err != nil {
 		return nil, err
 	}
-	var l *rowLog
+	var l *partitionedRows
 	if _, err := file.FormatOf(o.Input); err == nil || o.Read.Format != "" || strings.ContainsAny(o.Input, `/\`) {
-		l, err = fileLog(ctx, o.Input, o.Output, doc.Spec, o.Read)
+		l, err = openFileRows(ctx, o.Input, o.Output, doc.Spec, o.Read)
 		if err != nil {
 			return nil, err
 		}
-	} else if l, err = topicLog(ctx, o.Console, &o.Target, o.StreamURL, o.Input, doc); err != nil {
+	} else if l, err = openTopicRows(ctx, o.Console, &o.Target, o.StreamURL, o.Input, doc); err != nil {
 		return nil, err
 	}
 	defer l.close()
@@ -108,7 +108,7 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := write(ctx, &o, doc, l, to)
+	out, err := writeFeatureTable(ctx, &o, doc, l, to)
 	if err == nil {
 		out.Notes = append(notes, out.Notes...)
 	}
@@ -116,10 +116,10 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 }
 
 // inferSettings completes the settings that windowed aggregates depend on, as a submit does. It returns notes for the user.
-func inferSettings(doc *spec.Document, l *rowLog) (notes []string, err error) {
-	overLabel := func(m tidemill.MemorySpec) bool { return windowed.OverLabel(doc.Spec, &m) }
-	if autospec.LabelIsOpen(doc) && slices.ContainsFunc(doc.Spec.Columns, overLabel) {
-		what, err := autospec.CompleteLabel(doc, l.schema, l.sample)
+func inferSettings(doc *spec.Document, l *partitionedRows) (notes []string, err error) {
+	overLabel := func(m tidemill.MemorySpec) bool { return windowed.DependsOnLabel(doc.Spec, &m) }
+	if autospec.NeedsLabelInference(doc) && slices.ContainsFunc(doc.Spec.Columns, overLabel) {
+		what, err := autospec.InferLabelType(doc, l.schema, l.sample)
 		if err != nil {
 			return nil, err
 		}
@@ -129,15 +129,15 @@ func inferSettings(doc *spec.Document, l *rowLog) (notes []string, err error) {
 	}
 	if s := doc.Spec; edition.UpdatedRows.In(s.Rules) && !doc.SetsKey("updates") && s.Remembers() && s.Time.Column != "" {
 		var note string
-		if s.Updates, note, err = updates.Infer(s, l.schema, l.first); note != "" {
+		if s.Updates, note, err = updates.InferSettings(s, l.schema, l.first); note != "" {
 			notes = append(notes, note)
 		}
 	}
 	return notes, err
 }
 
-// write writes the rows of l to o.Output. An existing file is replaced only once the new table is complete.
-func write(ctx context.Context, o *Options, doc *spec.Document, l *rowLog, format file.Format) (_ *Result, err error) {
+// writeFeatureTable writes the rows of l to o.Output. An existing file is replaced only once the new table is complete.
+func writeFeatureTable(ctx context.Context, o *Options, doc *spec.Document, l *partitionedRows, format file.Format) (_ *Result, err error) {
 	output := o.Output
 	made, err := doc.Columns(l.schema)
 	if err != nil {
@@ -159,7 +159,7 @@ func write(ctx context.Context, o *Options, doc *spec.Document, l *rowLog, forma
 	part := output + ".part"
 	f, err := os.OpenFile(part, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
 	if err != nil {
-		return nil, input.FileError(part, err)
+		return nil, input.WrapFileError(part, err)
 	}
 	defer func() {
 		if err != nil {
@@ -168,11 +168,11 @@ func write(ctx context.Context, o *Options, doc *spec.Document, l *rowLog, forma
 		}
 	}()
 	b := bufio.NewWriterSize(f, 1<<20)
-	w, err := file.NewWriter(b, format, made.Schema(feature.WithoutCopies(plan.Schema())), o.NewParquet)
+	w, err := file.NewWriter(b, format, made.Schema(feature.WithoutCopiesColumn(plan.Schema())), o.NewParquet)
 	if err != nil {
 		return nil, err
 	}
-	t := tableWriter{plan: plan, made: made, maker: made.NewMaker(), w: w, log: l, maxPages: windowed.Limit(doc.Spec), now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.OutputColumnNames()...)}}
+	t := tableWriter{plan: plan, made: made, maker: made.NewEvaluator(), w: w, log: l, maxPages: windowed.Limit(doc.Spec), now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.OutputColumnNames()...)}}
 	t.out.Made = slices.DeleteFunc(t.out.Made, func(name string) bool { return name == feature.CopiesColumn })
 	bar := o.Console.NewBar()
 	defer bar.Done()
@@ -200,6 +200,6 @@ func write(ctx context.Context, o *Options, doc *spec.Document, l *rowLog, forma
 		return nil, err
 	}
 	bar.Done()
-	t.addNotes(spread.StrayRowsPerThousand())
+	t.addOmissionNotes(spread.StrayRowsPerThousand())
 	return &t.out, nil
 }

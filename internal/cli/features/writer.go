@@ -22,7 +22,7 @@ type tableWriter struct {
 	made     *expr.Columns
 	maker    *expr.ColumnEvaluator
 	w        file.Writer
-	log      *rowLog
+	log      *partitionedRows
 	maxPages int
 	now      time.Time
 	out      Result
@@ -33,11 +33,11 @@ type tableWriter struct {
 
 // add writes a batch of partition p whose first row has the offset first.
 func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.RecordBatch) error {
-	excluded := t.plan.Excluded(rows)
+	excluded := t.plan.RowsExcludedByCondition(rows)
 	t.out.Excluded += int64(len(excluded))
 	rows = feature.DropRows(rows, excluded)
 	defer rows.Release()
-	t.times = t.plan.Times(t.times, rows)
+	t.times = t.plan.EventTimesMillis(t.times, rows)
 	soon, earliest := t.now.Add(time.Minute).UnixMilli(), int64(feature.NoTime)
 	for i, ms := range t.times {
 		if earliest == feature.NoTime {
@@ -98,7 +98,7 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 	}
 	joined := t.made.Join(trained, columns)
 	defer joined.Release()
-	out := feature.DropRepeats(joined)
+	out := feature.DropDuplicateRows(joined)
 	defer out.Release()
 	t.out.Rows += out.NumRows()
 	return t.w.Write(out)
@@ -116,8 +116,8 @@ func originalIndex(without []feature.BadRow, i int) int64 {
 	return int64(i)
 }
 
-// addNotes adds a note to the result for each kind of row or value that was left out.
-func (t *tableWriter) addNotes(strays int64) {
+// addOmissionNotes adds a note to the result for each kind of row or value that was left out.
+func (t *tableWriter) addOmissionNotes(strays int64) {
 	o := &t.out
 	add := func(some bool, text string, args ...any) {
 		if some {
@@ -131,7 +131,7 @@ func (t *tableWriter) addNotes(strays int64) {
 	}
 	add(o.Untimed > 0, "%s rows without a time are left out; the first is %s", display.Count(o.Untimed), t.untimed)
 	add(o.Future > 0, "%s rows have times in the future; the first is %s. They count only in the windows of rows with such times", display.Count(o.Future), t.future)
-	add(o.WholeFrom != nil, "the topic no longer holds its first rows: windowed aggregates are complete from %s on", orTime(o.WholeFrom))
+	add(o.WholeFrom != nil, "the topic no longer holds its first rows: windowed aggregates are complete from %s on", formatOptionalTime(o.WholeFrom))
 	add(o.Forgotten > 0, "%s values are missing, as the limit on keys was reached: raise train.max_rows above %s", display.Count(o.Forgotten), display.Count(int64(t.maxPages)))
 	add(o.Late > 0, "%s rows arrived so late that part of their window had been discarded: raise time.max_out_of_order", display.Count(o.Late))
 	add(o.Beyond > 0, "%s numbers are not finite or too large for a sum, and left out of it", display.Count(o.Beyond))
@@ -139,7 +139,7 @@ func (t *tableWriter) addNotes(strays int64) {
 	add(strays > 0, "about %d rows in a thousand are in a different partition from other rows of their key, which their windows therefore miss", strays)
 }
 
-func orTime(t *time.Time) string {
+func formatOptionalTime(t *time.Time) string {
 	if t == nil {
 		return ""
 	}

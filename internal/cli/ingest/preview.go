@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// FileReport describes how a file would be parsed.
-type FileReport struct {
+// ParseReport describes how a file would be parsed.
+type ParseReport struct {
 	File string `json:"file"`
 	file.Detection
 	Rows int64 `json:"rows"` // number of rows that would be appended
@@ -34,14 +34,14 @@ type MalformedRow struct {
 }
 
 // Preview parses a whole file without appending it, and reports the detected settings and the malformed rows.
-func Preview(ctx context.Context, con display.Console, name string, opts file.Options) (*FileReport, error) {
+func Preview(ctx context.Context, con display.Console, name string, opts file.Options) (*ParseReport, error) {
 	f, err := os.Open(name)
 	if err != nil {
-		return nil, input.FileError(name, err)
+		return nil, input.WrapFileError(name, err)
 	}
 	defer f.Close()
 	const most = 5
-	l := &FileReport{File: name}
+	l := &ParseReport{File: name}
 	opts.Bad = func(b file.BadRow) error {
 		if l.Bad++; l.Bad <= most {
 			l.Refused = append(l.Refused, MalformedRow{b.Err.Place.Line, b.Err.Place.Column, b.Err.What, b.Err.Remedy})

@@ -15,21 +15,21 @@ import (
 type OutputTable struct {
 	name       string
 	format     file.Format
-	newParquet NewParquet
+	newParquet NewParquetWriterFunc
 	f          *os.File
 	w          file.Writer // nil until Begin
 	schema     *arrow.Schema
 }
 
 // CreateTable creates an output table. The extension of name selects the format.
-func CreateTable(name string, newParquet NewParquet) (*OutputTable, error) {
+func CreateTable(name string, newParquet NewParquetWriterFunc) (*OutputTable, error) {
 	format, err := OutputFormat(name)
 	if err != nil {
 		return nil, err
 	}
 	f, err := os.Create(name + ".part")
 	if err != nil {
-		return nil, FileError(name, err)
+		return nil, WrapFileError(name, err)
 	}
 	return &OutputTable{name: name, format: format, newParquet: newParquet, f: f}, nil
 }

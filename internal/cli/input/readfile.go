@@ -19,28 +19,28 @@ func ReadJob(stdin io.Reader, name string) ([]byte, error) {
 	if name == "-" {
 		return readAtMost(stdin, "standard input", "a job file", 0, upload.MaxJobBytes)
 	}
-	return ReadWhole(name, "a job file", upload.MaxJobBytes)
+	return ReadFileWithLimit(name, "a job file", upload.MaxJobBytes)
 }
 
-// ReadModel reads a model file of another library.
-func ReadModel(name string) ([]byte, error) {
+// ReadForeignModel reads a model file of another library.
+func ReadForeignModel(name string) ([]byte, error) {
 	if info, err := os.Stat(name); err == nil && (!info.Mode().IsRegular() || info.Size() > foreign.MaxBytes) {
 		return nil, tidemill.Invalid("%s is not a regular file of at most %d MiB", "", name, foreign.MaxBytes>>20)
 	}
-	return ReadWhole(name, "a model file", foreign.MaxBytes)
+	return ReadFileWithLimit(name, "a model file", foreign.MaxBytes)
 }
 
-// ReadWhole reads a file of at most limit bytes; kind names it in the error. A larger regular file is refused unread, and a pipe or a
+// ReadFileWithLimit reads a file of at most limit bytes; kind names it in the error. A larger regular file is refused unread, and a pipe or a
 // device as soon as it passes the limit.
-func ReadWhole(name, kind string, limit int64) ([]byte, error) {
+func ReadFileWithLimit(name, kind string, limit int64) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
-		return nil, FileError(name, err)
+		return nil, WrapFileError(name, err)
 	}
 	defer f.Close()
 	info, err := f.Stat()
 	if err != nil {
-		return nil, FileError(name, err)
+		return nil, WrapFileError(name, err)
 	}
 	return readAtMost(f, name, kind, info.Size(), limit)
 }
@@ -52,7 +52,7 @@ func readAtMost(r io.Reader, name, kind string, size, limit int64) ([]byte, erro
 		b := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))
 		n, err := b.ReadFrom(io.LimitReader(r, limit+1))
 		if err != nil {
-			return nil, FileError(name, err)
+			return nil, WrapFileError(name, err)
 		}
 		if n <= limit {
 			return b.Bytes(), nil

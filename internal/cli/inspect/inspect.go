@@ -44,7 +44,7 @@ type Job struct {
 	Job   string `json:"job"`
 	Model string `json:"model"`
 	Topic string `json:"topic"`
-	// State is finished for a bounded job whose last snapshot reaches its end, and Offline otherwise. inspectdir.AddStates
+	// State is finished for a bounded job whose last snapshot reaches its end, and Offline otherwise. inspectdir.AddJobStates
 	// replaces it with the state that a node reports.
 	State       string       `json:"state"`
 	Digest      string       `json:"digest"`
@@ -112,7 +112,7 @@ func ScanStore(ctx context.Context, b *blob.Bucket, opts Options) (*Report, erro
 	if err != nil {
 		return nil, err
 	}
-	if record, err := b.ReadAll(ctx, backup.ClusterFile); err == nil && backup.IsMarker(record) {
+	if record, err := b.ReadAll(ctx, backup.ClusterFile); err == nil && backup.IsRestoreMarker(record) {
 		r.Damage = append(r.Damage, "the store holds an incomplete restore: run `tidemill restore` again")
 	}
 	jobs, err := listFolders(ctx, b, "jobs/")
@@ -160,7 +160,7 @@ func listFolders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, 
 
 // storeScan holds the state of one call of ScanStore.
 type storeScan struct {
-	tables snapshot.Cache
+	tables snapshot.TableCache
 	// lastVersion holds the files of the last verified version. It keeps their table layers cached, so that layers
 	// shared with the next version are verified only once.
 	lastVersion *snapshot.VersionFiles
@@ -280,7 +280,7 @@ func (l *storeScan) inspectSnapshot(ctx context.Context, chain *snapshot.Chain, 
 		return s, m, nil
 	}
 	l.reportProgress(chain.Name(n))
-	if err := snapshot.Verify(ctx, l.b, m); err != nil {
+	if err := snapshot.VerifyDigest(ctx, l.b, m); err != nil {
 		if s.Collected = l.isGarbageCollected(ctx, m.Job, n); s.Collected {
 			return s, m, nil
 		}
@@ -299,7 +299,7 @@ func (l *storeScan) inspectSnapshot(ctx context.Context, chain *snapshot.Chain, 
 // isGarbageCollected reports whether a snapshot was garbage-collected. If the record of collections is unreadable, storeScan.inspectJob
 // reports that as damage.
 func (l *storeScan) isGarbageCollected(ctx context.Context, job string, n int64) bool {
-	return errors.Is(snapshot.CheckKept(ctx, l.b, job, n), tidemill.ErrNotFound)
+	return errors.Is(snapshot.CheckNotGarbageCollected(ctx, l.b, job, n), tidemill.ErrNotFound)
 }
 
 func (l *storeScan) inspectModel(ctx context.Context, name string) error {
@@ -356,7 +356,7 @@ func (l *storeScan) inspectChampions(ctx context.Context, m *Model) error {
 func (l *storeScan) inspectVersion(ctx context.Context, model string, n int64) (Version, error) {
 	what := fmt.Sprintf("model %s, version %d", model, n)
 	v := Version{Version: tidemill.Version{Model: model, Number: n}, Decision: tidemill.Held, Reason: "under test"}
-	rec, err := registry.ReadVersionRecord(ctx, l.b, model, n)
+	rec, err := registry.ReadVersionMetadata(ctx, l.b, model, n)
 	if err != nil {
 		v.Problem, err = l.recordDamage(ctx, what, err)
 		return v, err

@@ -40,7 +40,7 @@ func (l *storeScan) verifyOtherFiles(ctx context.Context, files []string) error 
 		if known {
 			err = snapshot.CheckBlob(ctx, l.b, info)
 		} else {
-			known, err = snapshot.CheckFile(ctx, l.b, name)
+			known, err = snapshot.VerifySelfChecksummedFile(ctx, l.b, name)
 		}
 		switch {
 		case errors.Is(err, tidemill.ErrNotFound): // the file was removed after it was listed

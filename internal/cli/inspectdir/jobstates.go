@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 )
 
-// AddStates sets the states of the report's jobs from the node that uses the data directory dir, if one is running.
-func AddStates(ctx context.Context, dir string, r *inspect.Report) {
+// AddJobStates sets the states of the report's jobs from the node that uses the data directory dir, if one is running.
+func AddJobStates(ctx context.Context, dir string, r *inspect.Report) {
 	if info, err := node.ReadInfo(dir); err != nil || info.RPC == "" || len(r.Jobs) == 0 {
 		return
 	}

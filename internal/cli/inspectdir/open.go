@@ -32,7 +32,7 @@ func Open(path string) (*blob.Bucket, error) {
 	case !st.IsDir():
 		return nil, bad("this is a file", remedy)
 	}
-	if err := node.CheckRestore(path); err != nil {
+	if err := node.CheckNoIncompleteRestore(path); err != nil {
 		return nil, err
 	}
 	dir := path

@@ -10,9 +10,9 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// Control pauses, resumes, finishes or cancels a job, and returns its status. Any other verb only returns the status. For resume, budget
+// ChangeJobState pauses, resumes, finishes or cancels a job, and returns its status. Any other verb only returns the status. For resume, budget
 // is the new limit on bad rows; if it is empty, the limit is unchanged.
-func Control(ctx context.Context, c *connect.Cluster, name, verb, budget string) (jobs.Status, error) {
+func ChangeJobState(ctx context.Context, c *connect.Cluster, name, verb, budget string) (jobs.Status, error) {
 	call := c.Jobs.Get
 	switch verb {
 	case jobs.VerbPause:
@@ -26,12 +26,12 @@ func Control(ctx context.Context, c *connect.Cluster, name, verb, budget string)
 	case jobs.VerbCancel:
 		call = c.Jobs.Cancel
 	}
-	return connect.CallJob(ctx, c, name, call)
+	return connect.CallJobService(ctx, c, name, call)
 }
 
 // Source returns a job as a file that can be submitted again: in YAML, or in SQL if inSQL is set. A pipe has only a SQL form.
 func Source(ctx context.Context, c *connect.Cluster, name string, inSQL bool) (string, error) {
-	text, err := connect.CallJob(ctx, c, name, c.Jobs.Spec)
+	text, err := connect.CallJobService(ctx, c, name, c.Jobs.Spec)
 	if err != nil {
 		return "", err
 	}

@@ -38,8 +38,8 @@ type Submission struct {
 	located func(error) error
 }
 
-// Prepare reads and checks a job. Its errors name the job file as the user typed it.
-func Prepare(o SubmitOptions) (*Submission, error) {
+// PrepareSubmission reads and checks a job. Its errors name the job file as the user typed it.
+func PrepareSubmission(o SubmitOptions) (*Submission, error) {
 	text, file, err := readJob(&o)
 	if err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func Prepare(o SubmitOptions) (*Submission, error) {
 	}
 	s.graphName = doc.Spec.Architecture.File
 	// A statement with a label join is sent as SQL, because the node derives a pipe from it.
-	if !sql.Is(file, text) || !sql.LabelsLater(text, file) {
+	if !sql.Is(file, text) || !sql.HasDelayedLabels(text, file) {
 		s.Job.YAML, s.located = yaml, located
 	}
 	return s, nil

@@ -60,10 +60,10 @@ func (u *WaitCondition) Met(st jobs.Status) (ok, never bool) {
 	return ok, tidemill.JobOver(st.State) && !ok
 }
 
-// mayChange reports whether a model whose job has ended may still get a champion with the given version number or a
+// championMayStillArrive reports whether a model whose job has ended may still get a champion with the given version number or a
 // higher one. That is possible if a version is under test, or another job competes to serve the model. It also reports
 // true if the answer cannot be determined.
-func mayChange(ctx context.Context, c *connect.Cluster, model string, champion int64) bool {
+func championMayStillArrive(ctx context.Context, c *connect.Cluster, model string, champion int64) bool {
 	versions, err := c.Versions(ctx, model, false)
 	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
 		return true
@@ -73,7 +73,7 @@ func mayChange(ctx context.Context, c *connect.Cluster, model string, champion i
 	}) {
 		return true
 	}
-	all, err := connect.CallJob(ctx, c, model, c.History.Rivals)
+	all, err := connect.CallJobService(ctx, c, model, c.History.Rivals)
 	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
 		return true
 	}
@@ -101,9 +101,9 @@ func Wait(ctx context.Context, c *connect.Cluster, name string, u WaitCondition,
 		case ok:
 			return true, nil
 		case st.State == tidemill.JobFinished && !st.Judging && !never:
-			if never = !mayChange(wctx, c, st.Model, u.Champion); never {
+			if never = !championMayStillArrive(wctx, c, st.Model, u.Champion); never {
 				// The gate may have made a decision since st was read.
-				now, err := connect.CallJob(wctx, c, name, c.Jobs.Get)
+				now, err := connect.CallJobService(wctx, c, name, c.Jobs.Get)
 				if err != nil {
 					return false, err
 				}

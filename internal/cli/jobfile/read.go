@@ -62,7 +62,7 @@ func ReadGraph(doc *spec.Document, specFile string) ([]byte, error) {
 	case info.Size() > graphfile.MaxBytes:
 		return nil, bad(fmt.Sprintf("%s has %d bytes", name, info.Size()), fmt.Sprintf("a graph file has at most %d", graphfile.MaxBytes))
 	}
-	data, err := input.ReadWhole(name, "a graph file", graphfile.MaxBytes)
+	data, err := input.ReadFileWithLimit(name, "a graph file", graphfile.MaxBytes)
 	if err != nil {
 		return nil, err
 	}

@@ -72,7 +72,7 @@ func TestSaysWhichRowsServe(t *testing.T) {
 		{Version: tidemill.Version{Number: 7, Examples: 5000}, Decision: tidemill.Rejected, Reason: "it is broken"},
 	}
 	const want = "version 6 serves, which was trained on 3,000 of the 5,000 rows. The last version, 7, was rejected: it is broken"
-	if got := earlierServes(&versions[0], &versions[1], 5000); got != want {
+	if got := earlierVersionServesNote(&versions[0], &versions[1], 5000); got != want {
 		t.Errorf("got %q", got)
 	}
 }

@@ -4,5 +4,5 @@
 // the gate has decided on its last version.
 //
 // A second run on the same table trains nothing twice. If the table has grown, only the new rows are trained. The rules for reusing an
-// earlier job are in resume.go.
+// earlier job are in resume_job.go.
 package learn

@@ -33,7 +33,7 @@ type Options struct {
 	NoJobFile bool
 	// Output names the table to which a job without a label writes the rows with their scores; "" for none.
 	Output     string
-	NewParquet input.NewParquet
+	NewParquet input.NewParquetWriterFunc
 	// Examples makes Run wait until the champion answers, and fill in Result.Example.
 	Examples bool
 
@@ -47,8 +47,8 @@ type Options struct {
 	Console display.Console
 }
 
-// learner is the state of one call of Run.
-type learner struct {
+// learnRun is the state of one call of Run.
+type learnRun struct {
 	Options
 	report func(*Result) error
 	table  *tableload.Table
@@ -71,15 +71,15 @@ func Run(ctx context.Context, o Options, report func(*Result) error) error {
 	if o.Job.Anomalies {
 		o.Table.Read.Names, o.Job.Delay = o.Table.Read.Names[1:], jobfile.DelayFlag{}
 	}
-	l := &learner{Options: o, report: report, watch: newStopwatch()}
-	if err := l.createOutput(); err != nil {
+	l := &learnRun{Options: o, report: report, watch: newStopwatch()}
+	if err := l.createScoreTable(); err != nil {
 		return err
 	}
-	return l.closeOutput(l.run(ctx))
+	return l.closeScoreTable(l.run(ctx))
 }
 
 // run reads and checks the table, finds or starts a node, and trains on it.
-func (l *learner) run(ctx context.Context) error {
+func (l *learnRun) run(ctx context.Context) error {
 	b := l.Console.NewBar()
 	l.Table.Progress = func(n int64) { b.Show(-1, fmt.Sprintf("reading: %s rows", display.Count(n))) }
 	l.Table.InTime = l.Job.Delay.Time > 0 || l.Job.Anomalies
@@ -97,11 +97,11 @@ func (l *learner) run(ctx context.Context) error {
 	if l.nodeRunning(ctx) {
 		return l.loadAndTrain(ctx)
 	}
-	return l.runEmbedded(ctx)
+	return l.trainOnEmbeddedNode(ctx)
 }
 
 // loadAndTrain stores the table on the running node, trains the model and reports the result.
-func (l *learner) loadAndTrain(ctx context.Context) error {
+func (l *learnRun) loadAndTrain(ctx context.Context) error {
 	c, err := l.Target.Connect()
 	if err != nil {
 		return err
@@ -110,7 +110,7 @@ func (l *learner) loadAndTrain(ctx context.Context) error {
 	if _, err := connect.CallWithRetry(ctx, c, c.Jobs.List); err != nil { // wait until the cluster has elected a leading trainer
 		return err
 	}
-	stream, closeStream, err := l.Target.OpenTopics(ctx, l.StreamURL)
+	stream, closeStream, err := l.Target.OpenStreamForWriting(ctx, l.StreamURL)
 	if err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func (l *learner) loadAndTrain(ctx context.Context) error {
 		return err
 	}
 	l.watch.end(stageChoose)
-	if st, err = l.follow(ctx, c, st); err != nil {
+	if st, err = l.followJobProgress(ctx, c, st); err != nil {
 		if ctx.Err() != nil && l.submitted && !l.embedded { // the job on an embedded node stops with the node
 			l.stopJob(ctx, c, st.Job)
 		}
@@ -159,7 +159,7 @@ func (l *learner) loadAndTrain(ctx context.Context) error {
 }
 
 // stopJob ends the job of an interrupted command with a last snapshot, from which the same command continues.
-func (l *learner) stopJob(ctx context.Context, c *connect.Cluster, job string) {
+func (l *learnRun) stopJob(ctx context.Context, c *connect.Cluster, job string) {
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), connect.ReadyTimeout)
 	defer stop()
 	if _, err := c.Jobs.Finish(ctx, job); err != nil && !errors.Is(err, tidemill.ErrInvalid) { // ErrInvalid means that the job has already ended
@@ -171,7 +171,7 @@ func (l *learner) stopJob(ctx context.Context, c *connect.Cluster, job string) {
 
 // chooseTopic selects a topic that is new or holds a prefix of the table, and returns the number of rows that it already
 // holds. If the topic named after the table holds other rows, it appends a number to the name.
-func (l *learner) chooseTopic(ctx context.Context, stream source.Stream) (have int64, err error) {
+func (l *learnRun) chooseTopic(ctx context.Context, stream source.Stream) (have int64, err error) {
 	base := filepath.Base(l.Table.Files[0])
 	for _, ext := range []string{".gz", filepath.Ext(strings.TrimSuffix(base, ".gz"))} {
 		base = strings.TrimSuffix(base, ext)
@@ -197,8 +197,8 @@ func (l *learner) chooseTopic(ctx context.Context, stream source.Stream) (have i
 	}
 }
 
-// follow shows a job's progress until it has finished and the gate has decided on its last version.
-func (l *learner) follow(ctx context.Context, c *connect.Cluster, st jobs.Status) (jobs.Status, error) {
+// followJobProgress shows a job's progress until it has finished and the gate has decided on its last version.
+func (l *learnRun) followJobProgress(ctx context.Context, c *connect.Cluster, st jobs.Status) (jobs.Status, error) {
 	b := l.Console.NewBar()
 	defer b.Done()
 	next, job := int64(1000), st.Job

@@ -113,14 +113,14 @@ func TestVerdict(t *testing.T) {
 		"worse":            {Loss: 0.7, ConstantLoss: 0.6},
 		"one label":        {},
 	} {
-		if got := new(learner).baselineVerdict(r); !strings.Contains(got, want) {
+		if got := new(learnRun).baselineVerdict(r); !strings.Contains(got, want) {
 			t.Errorf("verdict %q lacks %q", got, want)
 		}
 	}
 }
 
 func TestLeakWarningKeepsIgnoredColumns(t *testing.T) {
-	l := &learner{Options: Options{Table: tableload.Config{Files: []string{"my rows.csv"}}, Job: jobfile.MinimalJob{Label: "y", Ignore: []string{"id"}}}}
+	l := &learnRun{Options: Options{Table: tableload.Config{Files: []string{"my rows.csv"}}, Job: jobfile.MinimalJob{Label: "y", Ignore: []string{"id"}}}}
 	choice := &tidemill.Choice{Columns: []tidemill.ColumnUse{{Name: "x"}}}
 	if got := l.leakWarning(choice); got != "" {
 		t.Errorf("warning without a leak: %s", got)

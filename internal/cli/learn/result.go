@@ -64,13 +64,13 @@ type Result struct {
 }
 
 // result collects the outcome of a finished job, and writes the job file.
-func (l *learner) result(ctx context.Context, c *connect.Cluster, st jobs.Status, speed float64) (*Result, error) {
+func (l *learnRun) result(ctx context.Context, c *connect.Cluster, st jobs.Status, speed float64) (*Result, error) {
 	p := st.Progress
 	r := Result{
 		Model: st.Model, Rows: st.Examples - l.earlierRows, Loss: p.Loss, ConstantLoss: p.PriorLoss, ServedVersion: st.Champion, Served: st.Served,
 		Columns: map[string]string{}, Notes: []string{}, RowsPerSecond: speed, Stages: l.watch.stages,
 	}
-	text, err := connect.CallJob(ctx, c, st.Job, c.Jobs.Spec)
+	text, err := connect.CallJobService(ctx, c, st.Job, c.Jobs.Spec)
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +121,7 @@ func (l *learner) result(ctx context.Context, c *connect.Cluster, st jobs.Status
 	if judged != nil {
 		r.Decision, r.Reason = judged.Decision, judged.Reason
 		if last := &versions[len(versions)-1]; last != judged {
-			l.notes = append(l.notes, earlierServes(judged, last, st.Examples))
+			l.notes = append(l.notes, earlierVersionServesNote(judged, last, st.Examples))
 			r.Notes = append(r.Notes, l.notes[len(l.notes)-1])
 		}
 	}
@@ -142,8 +142,8 @@ func (l *learner) result(ctx context.Context, c *connect.Cluster, st jobs.Status
 	return &r, nil
 }
 
-// earlierServes says that a version serves instead of the last one. rows is the number of rows that the job has trained.
-func earlierServes(serves, last *judge.VersionStatus, rows int64) string {
+// earlierVersionServesNote says that a version serves instead of the last one. rows is the number of rows that the job has trained.
+func earlierVersionServesNote(serves, last *judge.VersionStatus, rows int64) string {
 	return fmt.Sprintf("version %d serves, which was trained on %s of the %s rows. The last version, %d, was %s: %s",
 		serves.Number, display.Count(serves.Examples), display.Count(rows), last.Number, last.Decision, last.Reason)
 }
@@ -166,7 +166,7 @@ func ModelLoss(s *tidemill.ServedLoss) float64 {
 
 // leakWarning names the columns that may leak the label, and the command that trains without them. It returns "" if there
 // are none.
-func (l *learner) leakWarning(c *tidemill.Choice) string {
+func (l *learnRun) leakWarning(c *tidemill.Choice) string {
 	if c == nil {
 		return ""
 	}
@@ -189,21 +189,21 @@ func (l *learner) leakWarning(c *tidemill.Choice) string {
 		verb = "explain"
 	}
 	return fmt.Sprintf("Possible leak: %s alone %s up to %.0f %% of the label.\nIf that information is not available at prediction time, train without it:\n  tidemill learn %s --label %s --ignore %s\n",
-		strings.Join(names, ", "), verb, 100*most, l.quotedFileNames(), display.ShellWord(l.Job.Label), display.ShellWord(strings.TrimSuffix(ignore.String(), "\n")))
+		strings.Join(names, ", "), verb, 100*most, l.quotedFileNames(), display.ShellQuoteIfNeeded(l.Job.Label), display.ShellQuoteIfNeeded(strings.TrimSuffix(ignore.String(), "\n")))
 }
 
 // quotedFileNames returns the names of the input files as shell words.
-func (l *learner) quotedFileNames() string {
+func (l *learnRun) quotedFileNames() string {
 	var words []string
 	for _, f := range l.Table.Files {
-		words = append(words, display.ShellWord(f))
+		words = append(words, display.ShellQuoteIfNeeded(f))
 	}
 	return strings.Join(words, " ")
 }
 
 // baselineVerdict returns a sentence that compares the model with the baseline. It uses the loss of the job's versions
 // (r.Served), or the progressive loss if no version was scored.
-func (l *learner) baselineVerdict(r Result) string {
+func (l *learnRun) baselineVerdict(r Result) string {
 	const worth = 0.005 // a relative difference in loss below this counts as no difference
 	loss, baseline := r.Loss, r.ConstantLoss
 	if s := r.Served; s != nil {
@@ -233,7 +233,7 @@ func jobFileName(data, model string) string {
 		if i > 1 {
 			name = filepath.Join(dir, fmt.Sprintf("%s.job-%d.yaml", model, i))
 		}
-		was, err := input.ReadWhole(name, "a job file", upload.MaxJobBytes)
+		was, err := input.ReadFileWithLimit(name, "a job file", upload.MaxJobBytes)
 		if _, serr := os.Stat(name); serr != nil || err == nil && strings.HasPrefix(string(was), jobFileHead) {
 			return name
 		}

@@ -49,18 +49,18 @@ func Export(ctx context.Context, o ExportOptions) (*Exported, error) {
 	if wire := (*rpc.Error)(nil); errors.As(err, &wire) && wire.Code == codes.Unimplemented {
 		return nil, tidemill.Invalid("the node at %s does not host the object store", "name the node that does with --server, or the bucket with --store", c.Addr)
 	}
-	return out, c.AddRemedy(ctx, err)
+	return out, c.AddUnreachableRemedy(ctx, err)
 }
 
 func export(ctx context.Context, c *connect.Cluster, f *ExportOptions) (*Exported, error) {
-	model, version, err := parse.ModelOrLabel(f.Model)
+	model, version, err := parse.ModelVersionRef(f.Model)
 	if err != nil {
 		return nil, err
 	}
 	var store *blob.Bucket
 	if f.Store == "" {
 		store = remoteblob.Open(c.Conn)
-	} else if store, err = snapshot.OpenBucketFor(ctx, f.Store, snapshot.ReadAccess); err != nil {
+	} else if store, err = snapshot.OpenBucketForAccess(ctx, f.Store, snapshot.ReadAccess); err != nil {
 		return nil, err
 	}
 	defer store.Close()
@@ -69,7 +69,7 @@ func export(ctx context.Context, c *connect.Cluster, f *ExportOptions) (*Exporte
 		return nil, err
 	}
 	if f.NoProbes {
-		exported.DropProbes(m)
+		exported.DropProbeRows(m)
 	}
 	out := describeExport(m, f.Path)
 	out.Bytes, err = exported.WriteFile(ctx, f.Path, store, m)

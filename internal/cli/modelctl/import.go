@@ -30,18 +30,18 @@ type ImportOptions struct {
 	// CheckPath names a file of rows together with the predictions that the model's own library made for them. If it is
 	// empty, the import is not checked against such predictions.
 	CheckPath string
-	Parquet   file.Opener
+	Parquet   file.RandomAccessOpener
 	Console   display.Console
 }
 
 // Import uploads a model file, and creates a version from it.
 func Import(ctx context.Context, opts ImportOptions) (jobs.Imported, error) {
 	o, path := &opts.Import, opts.Path
-	data, err := input.ReadModel(path)
+	data, err := input.ReadForeignModel(path)
 	if err != nil {
 		return jobs.Imported{}, err
 	}
-	if err := modelkind.CheckTrained(data); err != nil { // reject an unreadable file before uploading it
+	if err := modelkind.CheckReadableModel(data); err != nil { // reject an unreadable file before uploading it
 		return jobs.Imported{}, fmt.Errorf("%s: %w", path, err)
 	}
 	c, err := opts.Target.Connect()
@@ -55,7 +55,7 @@ func Import(ctx context.Context, opts ImportOptions) (jobs.Imported, error) {
 	}
 	o.Sum = sums[o.File]
 	if opts.CheckPath != "" {
-		if o.Check, err = rowsToCheck(ctx, c, &opts); err != nil {
+		if o.Check, err = encodeImportCheckRows(ctx, c, &opts); err != nil {
 			return jobs.Imported{}, err
 		}
 	}
@@ -65,8 +65,8 @@ func Import(ctx context.Context, opts ImportOptions) (jobs.Imported, error) {
 // checkedRows is the number of rows that are read from the file of --check.
 const checkedRows = 1000
 
-// rowsToCheck encodes the first rows of a file. The model's inputs get the types that they have in the topic.
-func rowsToCheck(ctx context.Context, c *connect.Cluster, imp *ImportOptions) ([]byte, error) {
+// encodeImportCheckRows encodes the first rows of a file. The model's inputs get the types that they have in the topic.
+func encodeImportCheckRows(ctx context.Context, c *connect.Cluster, imp *ImportOptions) ([]byte, error) {
 	o, name := &imp.Import, imp.CheckPath
 	preview, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (jobs.ImportPreview, error) { return c.Jobs.PreviewImport(ctx, o, "") })
 	if err != nil {
@@ -87,7 +87,7 @@ func rowsToCheck(ctx context.Context, c *connect.Cluster, imp *ImportOptions) ([
 	}
 	in, err := os.Open(name)
 	if err != nil {
-		return nil, input.FileError(name, err)
+		return nil, input.WrapFileError(name, err)
 	}
 	defer in.Close()
 	rows, err := input.OpenRows(imp.Console, name, in, opts)

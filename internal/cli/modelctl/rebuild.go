@@ -33,7 +33,7 @@ func Rebuild(ctx context.Context, o RebuildOptions) (*rebuild.Result, error) {
 		if err != nil {
 			return nil, err
 		}
-		cfg.Version, err = c.CurrentVersion(ctx, cfg.Model)
+		cfg.Version, err = c.ChampionOrNewestVersion(ctx, cfg.Model)
 		c.Close()
 		if err != nil {
 			return nil, err
@@ -55,7 +55,7 @@ func Rebuild(ctx context.Context, o RebuildOptions) (*rebuild.Result, error) {
 		return nil, err
 	}
 	defer stream.Close()
-	router := kafka.NewRouter(stream, kafka.Config{Logger: cfg.Logger, Registry: p.DefaultRegistry()})
+	router := kafka.NewRouter(stream, kafka.Config{Logger: cfg.Logger, Registry: p.DefaultSchemaRegistry()})
 	defer router.Close()
 	cfg.Source = router
 	dir, err := os.MkdirTemp("", "tidemill-rebuild-")

@@ -32,7 +32,7 @@ type Report struct {
 
 // NewReport collects the history of the model o.Model. If o.Path is set, it also evaluates the model on those rows.
 func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options) (*Report, error) {
-	model, _, err := parse.ModelOrLabel(o.Model)
+	model, _, err := parse.ModelVersionRef(o.Model)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options
 	}
 	defer c.Close()
 	out := Report{Model: model}
-	if out.History, out.Serves, err = modelHistory(ctx, c, model); err != nil {
+	if out.History, out.Serves, err = modelQualityOverTime(ctx, c, model); err != nil {
 		return nil, err
 	}
 	if o.Path != "" {
@@ -63,8 +63,8 @@ func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options
 	return &out, nil
 }
 
-// modelHistory returns a model's history, and a sentence that names its champion.
-func modelHistory(ctx context.Context, c *connect.Cluster, model string) (*quality.Model, string, error) {
+// modelQualityOverTime returns a model's history, and a sentence that names its champion.
+func modelQualityOverTime(ctx context.Context, c *connect.Cluster, model string) (*quality.Model, string, error) {
 	judged, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (*quality.GateRecords, error) { return c.History.Judged(ctx, model, 0, 0) })
 	if err != nil {
 		return nil, "", err
@@ -87,7 +87,9 @@ func modelHistory(ctx context.Context, c *connect.Cluster, model string) (*quali
 			serves = fmt.Sprintf("Version %d serves", j.Champion)
 		}
 		m.Now = jobs.Now(j)
-		m.Learned, err = connect.CallWithRetry(ctx, c, func(ctx context.Context) (progress.Curve, error) { return quality.AskLearned(ctx, c.History, j.Job) })
+		m.Learned, err = connect.CallWithRetry(ctx, c, func(ctx context.Context) (progress.LearningCurve, error) {
+			return quality.FetchLearningCurve(ctx, c.History, j.Job)
+		})
 		return m, serves, err
 	}
 	if len(m.Versions) == 0 {
@@ -106,7 +108,7 @@ func (r *Report) page(rows string) *chart.Report {
 			Diagnostics: e.Diagnostics, Reasons: e.Reasons,
 		}
 		if e.Budgets != nil {
-			head, budgets := e.BudgetTable(chart.FormatOptional)
+			head, budgets := e.AlertBudgetTable(chart.FormatOptional)
 			page.Evaluation.Budgets = append([][]string{head}, budgets...)
 		}
 	}

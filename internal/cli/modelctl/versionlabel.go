@@ -15,9 +15,9 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-// awaitLabel waits until the local serving node accepts requests for a version label, such as canary, so that the next
+// awaitVersionLabelServed waits until the local serving node accepts requests for a version label, such as canary, so that the next
 // command can use it. It returns at once if the target is not a local node.
-func awaitLabel(ctx context.Context, p *connect.Target, model, label string) {
+func awaitVersionLabelServed(ctx context.Context, p *connect.Target, model, label string) {
 	if p.Server != "" {
 		return
 	}
@@ -40,8 +40,8 @@ func awaitLabel(ctx context.Context, p *connect.Target, model, label string) {
 	}
 }
 
-// SetLabel gives a version a label, or removes the label if l.Version is 0. It returns all labels of the model with their versions.
-func SetLabel(ctx context.Context, p *connect.Target, l judge.Label) (map[string]int64, error) {
+// SetVersionLabel gives a version a label, or removes the label if l.Version is 0. It returns all labels of the model with their versions.
+func SetVersionLabel(ctx context.Context, p *connect.Target, l judge.Label) (map[string]int64, error) {
 	c, err := p.Connect()
 	if err != nil {
 		return nil, err
@@ -49,17 +49,17 @@ func SetLabel(ctx context.Context, p *connect.Target, l judge.Label) (map[string
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
 	defer cancel()
-	all, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() (map[string]int64, error) {
+	all, err := connect.RetryWhileNotReady(ctx, connect.ReadyTimeout, func() (map[string]int64, error) {
 		return c.Judge.Label(ctx, l)
 	})
 	if wire := (*rpc.Error)(nil); errors.As(err, &wire) && wire.Code == codes.Unimplemented {
 		return nil, tidemill.Invalid("the node at %s is older than this program and does not support labels", "upgrade the node", c.Addr)
 	}
 	if err != nil {
-		return nil, c.AddRemedy(ctx, err)
+		return nil, c.AddUnreachableRemedy(ctx, err)
 	}
 	if l.Version != 0 {
-		awaitLabel(ctx, p, l.Model, l.Name)
+		awaitVersionLabelServed(ctx, p, l.Model, l.Name)
 	}
 	return all, nil
 }

@@ -34,8 +34,8 @@ func Model(s string) (model, version string, err error) {
 	return model, version, nil
 }
 
-// ModelOrLabel parses MODEL, MODEL@V, MODEL@previous or MODEL@LABEL.
-func ModelOrLabel(s string) (model, version string, err error) {
+// ModelVersionRef parses MODEL, MODEL@V, MODEL@previous or MODEL@LABEL.
+func ModelVersionRef(s string) (model, version string, err error) {
 	if model, name, has := strings.Cut(s, "@"); has && (name == "previous" || registry.CheckVersionLabel(name) == nil) {
 		return model, name, snapshot.CheckName("model", model)
 	}

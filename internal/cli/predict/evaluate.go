@@ -48,12 +48,12 @@ func Evaluate(ctx context.Context, o Options, metrics evaluator.Options) (*evalu
 		},
 	}
 	if onTopic {
-		return e.OnTopic(requests, o.Path)
+		return e.EvaluateTopic(requests, o.Path)
 	}
 	t, done, err := openTable(o.Console, q.name, q.in, q.replayOptions(ctx, &r), windowed.KeepsKeyState(r.Spec))
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	return e.OnTable(requests, t)
+	return e.EvaluateTable(requests, t)
 }

@@ -46,7 +46,7 @@ type Explanation struct {
 	Words      []oipclient.WordContribution `json:"words,omitempty"` // Words holds the contribution of each word in the text columns, the largest first.
 
 	// Summary has the same facts in the form in which they are printed for people.
-	Summary Summary `json:"-"`
+	Summary ExplanationSummary `json:"-"`
 }
 
 // Contribution is the amount that one column adds to a prediction's score.
@@ -62,7 +62,7 @@ const explainedRows = 16
 // Explain requests an explanation of each row's prediction. It calls the function each once per explanation, in the
 // order of the rows.
 func Explain(ctx context.Context, o Options, each func(*Explanation) error) error {
-	ctx, q, err := open(ctx, &o)
+	ctx, q, err := openSessionAndInput(ctx, &o)
 	if err != nil {
 		return err
 	}
@@ -71,14 +71,14 @@ func Explain(ctx context.Context, o Options, each func(*Explanation) error) erro
 	var explain func([]string, file.Chunk) error
 	return q.eachChunk(ctx, func(columns []string, c file.Chunk) error {
 		if explain == nil { // The explainer is created here, because the version's signature is not known before the first chunk.
-			explain = q.explainer(ctx, each)
+			explain = q.newExplainFunc(ctx, each)
 		}
 		return explain(columns, c)
 	})
 }
 
-// explainer returns a function that explains a chunk of rows. If the node refuses a request, the function retries with less detail.
-func (q *session) explainer(ctx context.Context, each func(*Explanation) error) func([]string, file.Chunk) error {
+// newExplainFunc returns a function that explains a chunk of rows. If the node refuses a request, the function retries with less detail.
+func (q *session) newExplainFunc(ctx context.Context, each func(*Explanation) error) func([]string, file.Chunk) error {
 	var made []string
 	for _, c := range q.signature.Makes {
 		made = append(made, c.Name)
@@ -88,14 +88,14 @@ func (q *session) explainer(ctx context.Context, each func(*Explanation) error) 
 	if slices.Contains(made, oipclient.Contributing) {
 		detail = oipclient.NoDetail
 	}
-	request := func(columns []string, part arrow.RecordBatch) (*oipclient.Explained, error) {
+	request := func(columns []string, part arrow.RecordBatch) (*oipclient.ExplainedPredictions, error) {
 		ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
 		defer cancel()
 		version := q.version
 		if q.pins {
 			version = q.pinned.Name()
 		}
-		e, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() (*oipclient.Explained, error) {
+		e, err := connect.RetryWhileNotReady(ctx, connect.ReadyTimeout, func() (*oipclient.ExplainedPredictions, error) {
 			return q.client.Explain(ctx, q.model, version, columns, part, made, detail)
 		})
 		if err == nil && q.pins {
@@ -122,7 +122,7 @@ func (q *session) explainer(ctx context.Context, each func(*Explanation) error) 
 				q.Console.Notef("the serving node cannot read recent rows of the topic, so contributions compare with its first rows")
 			}
 			if err == nil {
-				err = explainAll(e, part, each)
+				err = forEachExplanation(e, part, each)
 			} else {
 				err = q.addRemedy(ctx, err)
 			}
@@ -136,14 +136,14 @@ func (q *session) explainer(ctx context.Context, each func(*Explanation) error) 
 }
 
 // likeliestOutput returns the output of row i with the highest prediction.
-func likeliestOutput(e *oipclient.Explained, i int) int {
+func likeliestOutput(e *oipclient.ExplainedPredictions, i int) int {
 	row := e.Predictions[i*e.Outputs : (i+1)*e.Outputs]
 	return slices.Index(row, slices.Max(row))
 }
 
-// className returns the class that the explanation of row i refers to: the positive class, or the likeliest of several. It
+// explainedClass returns the class that the explanation of row i refers to: the positive class, or the likeliest of several. It
 // returns "" for a regression.
-func className(e *oipclient.Explained, i int) string {
+func explainedClass(e *oipclient.ExplainedPredictions, i int) string {
 	switch {
 	case e.Contributions == nil || e.Contributions.Classes == nil:
 		return ""
@@ -154,7 +154,7 @@ func className(e *oipclient.Explained, i int) string {
 }
 
 // contributionsOf returns the contributions to the prediction of row i, the largest first, and the base value.
-func contributionsOf(e *oipclient.Explained, i int) (all []Contribution, base any) {
+func contributionsOf(e *oipclient.ExplainedPredictions, i int) (all []Contribution, base any) {
 	if e.Contributions == nil {
 		return nil, nil
 	}
@@ -181,10 +181,10 @@ func contributionsOf(e *oipclient.Explained, i int) (all []Contribution, base an
 	return all, one(n)
 }
 
-// explainAll calls the function each once per row of a chunk, with the row's explanation. It then releases e.
-func explainAll(e *oipclient.Explained, c file.Chunk, each func(*Explanation) error) error {
+// forEachExplanation calls the function each once per row of a chunk, with the row's explanation. It then releases e.
+func forEachExplanation(e *oipclient.ExplainedPredictions, c file.Chunk, each func(*Explanation) error) error {
 	defer e.Made.Release()
-	if err := checkAnswer(e.Answer, c); err != nil {
+	if err := checkPredictionCount(e.Answer, c); err != nil {
 		return err
 	}
 	for i := range int(c.Rows.NumRows()) {
@@ -196,14 +196,14 @@ func explainAll(e *oipclient.Explained, c file.Chunk, each func(*Explanation) er
 }
 
 // explainRow returns the explanation of row i of a chunk.
-func explainRow(e *oipclient.Explained, c file.Chunk, i int) *Explanation {
-	out := Explanation{Row: c.First + int64(i), Version: e.Version, Columns: rows.AppendJSON(nil, e.Made, i), Stale: e.Stale, Prediction: jsonValue(e.Answer, i)}
+func explainRow(e *oipclient.ExplainedPredictions, c file.Chunk, i int) *Explanation {
+	out := Explanation{Row: c.First + int64(i), Version: e.Version, Columns: rows.AppendJSON(nil, e.Made, i), Stale: e.Stale, Prediction: predictionAsJSON(e.Answer, i)}
 	if !e.MemoryThrough.IsZero() {
 		at := e.MemoryThrough.UTC()
 		out.MemoryThrough = &at
 	}
 	out.Contributions, out.Base = contributionsOf(e, i)
-	out.Class = className(e, i)
+	out.Class = explainedClass(e, i)
 	if e.Contributions != nil {
 		out.Background = e.Contributions.Background
 		if e.Outputs > 1 {
@@ -213,6 +213,6 @@ func explainRow(e *oipclient.Explained, c file.Chunk, i int) *Explanation {
 	if e.Words != nil {
 		out.Words = e.Words[i]
 	}
-	out.Summary = summarize(e, c, i)
+	out.Summary = summarizeExplanation(e, c, i)
 	return &out
 }

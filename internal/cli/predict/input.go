@@ -19,7 +19,7 @@ func (q *session) openInput() (err error) {
 	switch {
 	case len(q.Rows) > 0:
 		q.name = "--row"
-		q.in, q.opts.Format, err = typedRows(q.Rows)
+		q.in, q.opts.Format, err = encodeRowFlagValues(q.Rows)
 		q.opts.NoHeader, q.opts.Header = false, q.opts.Format == file.CSV
 		return err
 	case q.Path != "" && q.Path != "-":
@@ -28,7 +28,7 @@ func (q *session) openInput() (err error) {
 		}
 		f, err := os.Open(q.Path)
 		if err != nil {
-			return input.FileError(q.Path, err)
+			return input.WrapFileError(q.Path, err)
 		}
 		q.name, q.in, q.closers = q.Path, f, append(q.closers, func() { _ = f.Close() })
 		return nil
@@ -39,8 +39,8 @@ func (q *session) openInput() (err error) {
 	return nil
 }
 
-// typedRows converts the values of --row to CSV, or to JSON lines if they are JSON objects.
-func typedRows(typed []string) (io.Reader, file.Format, error) {
+// encodeRowFlagValues converts the values of --row to CSV, or to JSON lines if they are JSON objects.
+func encodeRowFlagValues(typed []string) (io.Reader, file.Format, error) {
 	if objects := slices.IndexFunc(typed, isObject); objects >= 0 {
 		if other := slices.IndexFunc(typed, func(t string) bool { return !isObject(t) }); other >= 0 {
 			return nil, "", tidemill.Invalid("--row %d is a JSON object, and --row %d is not", "write all rows in the same way", objects+1, other+1)

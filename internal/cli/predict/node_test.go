@@ -26,7 +26,7 @@ func trained(t *testing.T) connect.Target {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	s, err := jobctl.Prepare(jobctl.SubmitOptions{File: "-", Stdin: strings.NewReader(clitest.Job), UntilEnd: true})
+	s, err := jobctl.PrepareSubmission(jobctl.SubmitOptions{File: "-", Stdin: strings.NewReader(clitest.Job), UntilEnd: true})
 	if err == nil {
 		_, err = s.Send(ctx, c)
 	}

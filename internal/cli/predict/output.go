@@ -24,8 +24,8 @@ type WriteResult struct {
 
 // Write writes the rows with their predictions to the table at path, whose extension selects the format. The table appears only once
 // it is complete.
-func Write(ctx context.Context, o Options, path string, newParquet input.NewParquet) (WriteResult, error) {
-	ctx, q, err := open(ctx, &o)
+func Write(ctx context.Context, o Options, path string, newParquet input.NewParquetWriterFunc) (WriteResult, error) {
+	ctx, q, err := openSessionAndInput(ctx, &o)
 	if err != nil {
 		return WriteResult{}, err
 	}
@@ -38,19 +38,19 @@ func Write(ctx context.Context, o Options, path string, newParquet input.NewParq
 	err = out.Close(q.eachChunk(ctx, func(columns []string, c file.Chunk) error {
 		ans, err := q.predictChunk(ctx, columns, c)
 		if err == nil && out.Schema() == nil {
-			err = out.Begin(c.Rows.Schema(), addedFields(ans, q.named))
+			err = out.Begin(c.Rows.Schema(), predictionFields(ans, q.named))
 		}
 		if err != nil {
 			return err
 		}
 		written.Rows += c.Rows.NumRows()
-		return writeAnswer(out, c.Rows, ans)
+		return writeRowsWithPredictions(out, c.Rows, ans)
 	}))
 	return written, err
 }
 
-// writeAnswer writes rows with the columns of addedFields.
-func writeAnswer(out *input.OutputTable, batch arrow.RecordBatch, ans oipclient.Answer) error {
+// writeRowsWithPredictions writes rows with the columns of predictionFields.
+func writeRowsWithPredictions(out *input.OutputTable, batch arrow.RecordBatch, ans oipclient.Answer) error {
 	var added []arrow.Array
 	for k := range ans.Outputs {
 		added = append(added, predictionColumn(ans, k))
@@ -82,9 +82,9 @@ func predictionColumn(ans oipclient.Answer, k int) arrow.Array {
 	return b.NewArray()
 }
 
-// addedFields returns the columns that follow those of the rows: prediction, the named outputs, and version. A multiclass
+// predictionFields returns the columns that follow those of the rows: prediction, the named outputs, and version. A multiclass
 // model has prediction_0, prediction_1 and so on instead of prediction.
-func addedFields(ans oipclient.Answer, named []string) (fields []arrow.Field) {
+func predictionFields(ans oipclient.Answer, named []string) (fields []arrow.Field) {
 	switch {
 	case ans.Wide != nil:
 		fields = append(fields, arrow.Field{Name: "prediction", Type: arrow.PrimitiveTypes.Float64})

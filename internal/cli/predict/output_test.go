@@ -45,7 +45,7 @@ func TestOutput(t *testing.T) {
 			t.Fatal(err)
 		}
 		chunk := rows()
-		err = errors.Join(s.Begin(chunk.Rows.Schema(), addedFields(c.ans, nil)), writeAnswer(s, chunk.Rows, c.ans))
+		err = errors.Join(s.Begin(chunk.Rows.Schema(), predictionFields(c.ans, nil)), writeRowsWithPredictions(s, chunk.Rows, c.ans))
 		chunk.Rows.Release()
 		if err := s.Close(err); err != nil {
 			t.Fatal(err)

@@ -101,7 +101,7 @@ func (q *session) namedOutputs(ans oipclient.Answer, i int) (all []NamedOutput) 
 
 // Run requests a prediction for each row. It calls the function each once per prediction, in the order of the rows.
 func Run(ctx context.Context, o Options, each func(Prediction) error) error {
-	ctx, q, err := open(ctx, &o)
+	ctx, q, err := openSessionAndInput(ctx, &o)
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func Run(ctx context.Context, o Options, each func(Prediction) error) error {
 			return err
 		}
 		for i := range int(c.Rows.NumRows()) {
-			p := Prediction{Row: c.First + int64(i), Version: ans.Version, Cut: ans.Cut, Prediction: jsonValue(ans, i), Text: formatPrediction(ans, i), Named: q.namedOutputs(ans, i)}
+			p := Prediction{Row: c.First + int64(i), Version: ans.Version, Cut: ans.Cut, Prediction: predictionAsJSON(ans, i), Text: formatPrediction(ans, i), Named: q.namedOutputs(ans, i)}
 			if err := each(p); err != nil {
 				return err
 			}
@@ -121,12 +121,12 @@ func Run(ctx context.Context, o Options, each func(Prediction) error) error {
 	})
 }
 
-// open connects to the model and opens the input. It returns the context for requests. The caller closes the session.
-func open(ctx context.Context, o *Options) (context.Context, *session, error) {
+// openSessionAndInput connects to the model and opens the input. It returns the context for requests. The caller closes the session.
+func openSessionAndInput(ctx context.Context, o *Options) (context.Context, *session, error) {
 	if len(o.Rows) > 0 && o.Path != "" {
 		return ctx, nil, tidemill.Invalid("--row and --file cannot be combined", "give one or the other")
 	}
-	named, err := predict.QuantileOutputs(o.Quantiles)
+	named, err := predict.QuantileOutputNames(o.Quantiles)
 	if err != nil {
 		return ctx, nil, err
 	}
@@ -155,7 +155,7 @@ func (q *session) eachChunk(ctx context.Context, send func(columns []string, c f
 		return send(q.signature.Columns(c.Rows.Schema()), c)
 	}
 	if q.Replay {
-		return q.replayInput(ctx, each)
+		return q.replayInputThroughWindows(ctx, each)
 	}
 	con, name := q.Console, q.name
 	rows, err := input.OpenRows(con, name, q.in, q.opts)
@@ -169,11 +169,11 @@ func (q *session) eachChunk(ctx context.Context, send func(columns []string, c f
 	if at := q.signature.Time; at != "" && !rows.Schema().HasField(at) && name != "--row" {
 		con.Notef("%s has no column %s, so its rows get the current time", name, at)
 	}
-	return input.EachChunk(ctx, rows, q.signature.RequestRows(), each)
+	return input.EachChunk(ctx, rows, q.signature.RowsPerRequest(), each)
 }
 
-// jsonValue returns the prediction of row i as a JSON value.
-func jsonValue(ans oipclient.Answer, i int) any {
+// predictionAsJSON returns the prediction of row i as a JSON value.
+func predictionAsJSON(ans oipclient.Answer, i int) any {
 	if ans.Wide != nil {
 		return ans.Wide[i]
 	}

@@ -22,7 +22,7 @@ func FuzzTypedRows(f *testing.F) {
 	f.Add("a", "=1")
 	f.Add(`{"a": 1}`, `{"b": "x"}`)
 	f.Fuzz(func(t *testing.T, one, two string) {
-		r, format, err := typedRows([]string{one, two})
+		r, format, err := encodeRowFlagValues([]string{one, two})
 		if err != nil {
 			if !errors.Is(err, tidemill.ErrInvalid) {
 				t.Fatalf("%v is not ErrInvalid", err)

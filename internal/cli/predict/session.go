@@ -53,11 +53,11 @@ func (q *session) close() {
 // newSession connects to a serving node, and returns the context for requests to it. The caller closes the session.
 func newSession(ctx context.Context, r *Options) (context.Context, *session, error) {
 	p, of := &r.Target, r.Model
-	if exported.IsFile(of) {
-		q, err := fileSession(ctx, r, of)
+	if exported.IsFileArgument(of) {
+		q, err := newModelFileSession(ctx, r, of)
 		return ctx, q, err
 	}
-	model, version, err := parse.ModelOrLabel(of)
+	model, version, err := parse.ModelVersionRef(of)
 	if err != nil {
 		return ctx, nil, err
 	}
@@ -74,7 +74,7 @@ func newSession(ctx context.Context, r *Options) (context.Context, *session, err
 	q := &session{Options: r, client: oipclient.New(conn), closers: []func(){func() { _ = conn.Close() }}, model: model, version: version, addr: addr, opts: r.Read}
 	q.opts.Format = file.Format(r.Format)
 	if r.Serving == "" {
-		q.diagnose = func(ctx context.Context) error { return diagnoseUnserved(ctx, p, model) }
+		q.diagnose = func(ctx context.Context) error { return diagnoseNoServingVersion(ctx, p, model) }
 	}
 	if token := os.Getenv("TIDEMILL_TOKEN"); token != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
@@ -82,14 +82,14 @@ func newSession(ctx context.Context, r *Options) (context.Context, *session, err
 	return ctx, q, nil
 }
 
-// fileSession returns a session for an exported model file, whose predictions this process computes itself.
-func fileSession(ctx context.Context, r *Options, path string) (*session, error) {
+// newModelFileSession returns a session for an exported model file, whose predictions this process computes itself.
+func newModelFileSession(ctx context.Context, r *Options, path string) (*session, error) {
 	f, err := exported.Open(ctx, path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	conn, disconnect, err := node.DialFile(ctx, f)
+	conn, disconnect, err := node.DialExportedModel(ctx, f)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
@@ -108,10 +108,10 @@ var arrowTypes = map[string]arrow.DataType{
 // loadColumnTypes finds the columns that a version takes, and sets their types in q.opts. If q.pins is set, it pins the version.
 func (q *session) loadColumnTypes(ctx context.Context) error {
 	noted := false
-	takes, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() (takes oipclient.ModelMetadata, err error) {
+	takes, err := connect.RetryWhileNotReady(ctx, connect.ReadyTimeout, func() (takes oipclient.ModelMetadata, err error) {
 		if !q.pins {
 			takes, err = q.client.Describe(ctx, q.model, q.version)
-		} else if q.pinned, err = q.client.Pin(ctx, q.model, q.version); err == nil {
+		} else if q.pinned, err = q.client.PinVersion(ctx, q.model, q.version); err == nil {
 			takes, q.closers = q.pinned.ModelMetadata, append(q.closers, q.pinned.Close)
 		}
 		if !errors.Is(err, tidemill.ErrNotReady) && (q.version != "" || !errors.Is(err, tidemill.ErrNotFound)) {
@@ -164,17 +164,17 @@ func (q *session) predictChunk(ctx context.Context, columns []string, c file.Chu
 	}
 	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
 	defer cancel()
-	ans, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() (oipclient.Answer, error) {
+	ans, err := connect.RetryWhileNotReady(ctx, connect.ReadyTimeout, func() (oipclient.Answer, error) {
 		return q.client.Predict(ctx, q.model, q.version, columns, c.Rows, q.named...)
 	})
 	if err != nil {
 		return ans, q.addRemedy(ctx, err)
 	}
-	return ans, checkAnswer(ans, c)
+	return ans, checkPredictionCount(ans, c)
 }
 
-// checkAnswer returns an error unless each row of a chunk has its prediction.
-func checkAnswer(ans oipclient.Answer, c file.Chunk) error {
+// checkPredictionCount returns an error unless each row of a chunk has its prediction.
+func checkPredictionCount(ans oipclient.Answer, c file.Chunk) error {
 	if n := int(c.Rows.NumRows()); ans.Outputs < 1 || len(ans.Predictions) != n*ans.Outputs {
 		return fmt.Errorf("%d predictions for %d rows: %w", len(ans.Predictions), n, tidemill.ErrCorrupt)
 	}

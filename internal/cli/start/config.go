@@ -34,7 +34,7 @@ type Options struct {
 func (f *Options) Config() (node.Config, error) {
 	c := f.Node
 	c.DataDir = connect.DataDir(c.DataDir)
-	c.TryGraph = tryGraph
+	c.TryGraph = testGraphInSubprocess
 	log, err := NewLogger(f.Logs, f.LogLevel, f.LogFormat)
 	if err != nil {
 		return c, err
@@ -43,7 +43,7 @@ func (f *Options) Config() (node.Config, error) {
 	if c.Slots < 0 {
 		return c, tidemill.Invalid("--slots %d is negative", "give 1 or more", c.Slots)
 	}
-	if err := f.useDevice(); err != nil {
+	if err := f.setDeviceEnv(); err != nil {
 		return c, err
 	}
 	if exe, err := os.Executable(); err == nil {
@@ -75,9 +75,9 @@ func (f *Options) Config() (node.Config, error) {
 	return c, err
 }
 
-// useDevice passes f.Device to the engines of this process and its subprocesses through the environment. It fails if a GPU
+// setDeviceEnv passes f.Device to the engines of this process and its subprocesses through the environment. It fails if a GPU
 // is required and none is usable.
-func (f *Options) useDevice() error {
+func (f *Options) setDeviceEnv() error {
 	if f.Device == "" {
 		return nil
 	}
@@ -131,14 +131,14 @@ func (f *Options) resolveAddresses(c *node.Config) error {
 	}
 	if public && c.Advertise == "" {
 		// Other nodes cannot dial a wildcard address.
-		c.Advertise = ownAddress()
+		c.Advertise = localIPv4Address()
 	}
 	return nil
 }
 
-// ownAddress returns an IPv4 address of this machine, and prefers a private one. It returns "" if the machine has only
+// localIPv4Address returns an IPv4 address of this machine, and prefers a private one. It returns "" if the machine has only
 // loopback addresses.
-func ownAddress() string {
+func localIPv4Address() string {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
 		return ""

@@ -19,7 +19,7 @@ func NewLogger(w io.Writer, level, format string) (*slog.Logger, error) {
 	if err := l.UnmarshalText([]byte(level)); err != nil {
 		return nil, tidemill.Invalid("unknown --log-level %q", "use "+strings.Join(LogLevels, ", "), level)
 	}
-	opts := &slog.HandlerOptions{Level: l, ReplaceAttr: plainError}
+	opts := &slog.HandlerOptions{Level: l, ReplaceAttr: errorAttrAsMessage}
 	switch format {
 	case "text":
 		return slog.New(slog.NewTextHandler(w, opts)), nil
@@ -29,9 +29,9 @@ func NewLogger(w io.Writer, level, format string) (*slog.Logger, error) {
 	return nil, tidemill.Invalid("unknown --log-format %q", "use "+strings.Join(LogFormats, ", "), format)
 }
 
-// plainError logs an error attribute as its message only. The text handler would add the stack traces that some libraries
+// errorAttrAsMessage logs an error attribute as its message only. The text handler would add the stack traces that some libraries
 // attach.
-func plainError(_ []string, a slog.Attr) slog.Attr {
+func errorAttrAsMessage(_ []string, a slog.Attr) slog.Attr {
 	if a.Value.Kind() == slog.KindAny {
 		if err, ok := a.Value.Any().(error); ok {
 			a.Value = slog.StringValue(err.Error())

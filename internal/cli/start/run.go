@@ -8,21 +8,21 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 )
 
-// RefusedError marks an error as caused by the command's input, such as a port, directory or key that cannot be used. The command
+// InvalidSettingError marks an error as caused by the command's input, such as a port, directory or key that cannot be used. The command
 // then exits with code 2, whatever the kind of Err.
-type RefusedError struct{ Err error }
+type InvalidSettingError struct{ Err error }
 
-func (r RefusedError) Error() string { return r.Err.Error() }
+func (r InvalidSettingError) Error() string { return r.Err.Error() }
 
-// StartupError wraps the error of a node that did not start in a RefusedError if the node's settings caused it.
-func StartupError(err error) error {
+// WrapStartupError wraps the error of a node that did not start in a InvalidSettingError if the node's settings caused it.
+func WrapStartupError(err error) error {
 	if errors.Is(err, tidemill.ErrExists) || errors.Is(err, tidemill.ErrConflict) || errors.Is(err, tidemill.ErrDenied) {
-		return RefusedError{Err: err}
+		return InvalidSettingError{Err: err}
 	}
 	return err
 }
 
-func (r RefusedError) Unwrap() error { return r.Err }
+func (r InvalidSettingError) Unwrap() error { return r.Err }
 
 // Run runs a node until ctx ends, and calls ready with its addresses once it accepts requests.
 func Run(ctx context.Context, o Options, ready func(node.Info)) error {
@@ -41,7 +41,7 @@ func Run(ctx context.Context, o Options, ready func(node.Info)) error {
 		ready(n.Info())
 		err = <-done
 	case err = <-done:
-		err = StartupError(err)
+		err = WrapStartupError(err)
 	}
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		return nil

@@ -25,8 +25,8 @@ func compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Mod
 	return d.Compile(s, shape, o)
 }
 
-// tryGraph test-runs a job's graph in a subprocess of this program.
-func tryGraph(ctx context.Context, s *tidemill.Spec, schema, graph []byte) error {
+// testGraphInSubprocess test-runs a job's graph in a subprocess of this program.
+func testGraphInSubprocess(ctx context.Context, s *tidemill.Spec, schema, graph []byte) error {
 	program, err := os.Executable()
 	if err != nil {
 		return err
@@ -47,5 +47,5 @@ func ServeScorer(lanes int, memory int64) error {
 	if err := scorer.Limit(memory); err != nil {
 		return err
 	}
-	return scorer.Serve(conns, compile)
+	return scorer.ServeParent(conns, compile)
 }

@@ -22,7 +22,7 @@ type Deletion struct {
 // nil, Delete first calls it with the size of the topic; if it returns false, nothing is deleted and the result's
 // Deleted is false.
 func Delete(ctx context.Context, p *connect.Target, url, name string, confirm func(rows int64, partitions int) (bool, error)) (*Deletion, error) {
-	stream, disconnect, err := p.OpenTopics(ctx, url)
+	stream, disconnect, err := p.OpenStreamForWriting(ctx, url)
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func Delete(ctx context.Context, p *connect.Target, url, name string, confirm fu
 		return nil, err
 	}
 	gone := Deletion{Topic: name, Rows: info.Next.Rows() - info.First.Rows()}
-	if gone.Jobs, err = formerReaders(ctx, p, name); err != nil {
+	if gone.Jobs, err = jobsTrainedOnTopic(ctx, p, name); err != nil {
 		return nil, err
 	}
 	if confirm != nil {
@@ -52,9 +52,9 @@ func Delete(ctx context.Context, p *connect.Target, url, name string, confirm fu
 	return &gone, nil
 }
 
-// formerReaders returns the jobs that were trained on a topic. It returns an error if a job still reads the topic, or its last rows are
+// jobsTrainedOnTopic returns the jobs that were trained on a topic. It returns an error if a job still reads the topic, or its last rows are
 // still being judged.
-func formerReaders(ctx context.Context, p *connect.Target, topic string) (names []string, err error) {
+func jobsTrainedOnTopic(ctx context.Context, p *connect.Target, topic string) (names []string, err error) {
 	c, err := p.Connect()
 	if err != nil {
 		return nil, err

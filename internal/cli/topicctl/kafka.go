@@ -16,9 +16,9 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// kafkaJob returns a spec whose stream is the Kafka topic that the options describe, or nil if they set neither Kafka nor
+// specForKafkaTopic returns a spec whose stream is the Kafka topic that the options describe, or nil if they set neither Kafka nor
 // Job.
-func kafkaJob(ctx context.Context, o *Options) (_ *tidemill.Spec, err error) {
+func specForKafkaTopic(ctx context.Context, o *Options) (_ *tidemill.Spec, err error) {
 	k, p, topic := o.Kafka, &o.Target, o.Name
 	switch {
 	case k != nil && o.Job != "":
@@ -26,7 +26,7 @@ func kafkaJob(ctx context.Context, o *Options) (_ *tidemill.Spec, err error) {
 	case k == nil && o.Registry != "":
 		return nil, tidemill.Invalid("--registry needs --kafka", "name a broker with --kafka HOST:PORT")
 	case k != nil:
-		k.Registry = cmp.Or(o.Registry, p.DefaultRegistry())
+		k.Registry = cmp.Or(o.Registry, p.DefaultSchemaRegistry())
 		if k.Format, err = kafka.DetectFormat(ctx, kafka.Config{Spec: k}, topic); err != nil {
 			return nil, err
 		}
@@ -36,10 +36,10 @@ func kafkaJob(ctx context.Context, o *Options) (_ *tidemill.Spec, err error) {
 		return nil, nil
 	}
 	var text []byte
-	if input.IsFile(o.Job) {
+	if input.IsFileArgument(o.Job) {
 		text, err = input.ReadJob(o.Stdin, o.Job)
 	} else {
-		text, err = p.JobText(ctx, o.Job)
+		text, err = p.FetchJobFile(ctx, o.Job)
 	}
 	if err != nil {
 		return nil, err
@@ -55,9 +55,9 @@ func kafkaJob(ctx context.Context, o *Options) (_ *tidemill.Spec, err error) {
 	return job, nil
 }
 
-// findKafkaJob returns a job of the cluster that reads a Kafka topic of this name. If there is none, or the cluster cannot be asked, it
+// findJobReadingKafkaTopic returns a job of the cluster that reads a Kafka topic of this name. If there is none, or the cluster cannot be asked, it
 // returns notFound.
-func findKafkaJob(ctx context.Context, con display.Console, p *connect.Target, topic string, notFound error) (*tidemill.Spec, error) {
+func findJobReadingKafkaTopic(ctx context.Context, con display.Console, p *connect.Target, topic string, notFound error) (*tidemill.Spec, error) {
 	c, err := p.Connect()
 	if err != nil {
 		return nil, notFound
@@ -69,7 +69,7 @@ func findKafkaJob(ctx context.Context, con display.Console, p *connect.Target, t
 		if st.Topic != topic {
 			continue
 		}
-		text, err := connect.CallJob(ctx, c, st.Job, c.Jobs.Spec)
+		text, err := connect.CallJobService(ctx, c, st.Job, c.Jobs.Spec)
 		doc, parseErr := spec.Parse([]byte(text), st.Job)
 		if errors.Join(err, parseErr) != nil || doc.Spec.Stream.Kafka == nil {
 			continue

@@ -89,13 +89,13 @@ type Topic struct {
 // Open applies o.Change to a topic and opens it. If the cluster's stream has no such topic, Open tries the Kafka topic of that name that a
 // job reads. The caller closes the topic.
 func Open(ctx context.Context, o Options) (*Topic, error) {
-	job, err := kafkaJob(ctx, &o)
+	job, err := specForKafkaTopic(ctx, &o)
 	if job == nil && err == nil {
 		var t *Topic
-		if t, err = openInStream(ctx, &o); !errors.Is(err, tidemill.ErrNotFound) || o.StreamURL != "" {
+		if t, err = configureAndOpenTopic(ctx, &o); !errors.Is(err, tidemill.ErrNotFound) || o.StreamURL != "" {
 			return t, err
 		}
-		job, err = findKafkaJob(ctx, o.Console, &o.Target, o.Name, err)
+		job, err = findJobReadingKafkaTopic(ctx, o.Console, &o.Target, o.Name, err)
 	}
 	if job == nil {
 		return nil, err
@@ -116,8 +116,8 @@ func Open(ctx context.Context, o Options) (*Topic, error) {
 	return t, nil
 }
 
-// openInStream applies o.Change to a topic in the cluster's own stream, and opens the topic.
-func openInStream(ctx context.Context, o *Options) (*Topic, error) {
+// configureAndOpenTopic applies o.Change to a topic in the cluster's own stream, and opens the topic.
+func configureAndOpenTopic(ctx context.Context, o *Options) (*Topic, error) {
 	stream, closeStream, err := o.Target.OpenStream(ctx, o.StreamURL)
 	if err != nil {
 		return nil, err

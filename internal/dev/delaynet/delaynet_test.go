@@ -110,7 +110,7 @@ func TestBytesInFlightDoNotDelayOthers(t *testing.T) {
 
 func TestHoldAndRelease(t *testing.T) {
 	n, p, c := echo(t, 0)
-	n.Hold()
+	n.HoldTraffic()
 	if _, err := c.Write([]byte("abc")); err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +130,7 @@ func TestCloseDropsBytesInFlight(t *testing.T) {
 	for _, hold := range []bool{false, true} {
 		n, p, c := echo(t, time.Hour)
 		if hold {
-			n.Hold()
+			n.HoldTraffic()
 		}
 		if _, err := c.Write([]byte{1}); err != nil {
 			t.Fatal(err)

@@ -24,7 +24,7 @@ type Network struct {
 	moving atomic.Int64 // number of received bytes that are neither held nor delivered yet
 
 	mu   sync.Mutex
-	gate chan struct{} // closed by Release to let the held bytes pass; nil before Hold
+	gate chan struct{} // closed by Release to let the held bytes pass; nil before HoldTraffic
 	held int64         // number of bytes that are held until the next Release
 }
 
@@ -39,8 +39,8 @@ func New(roundTrip time.Duration) *Network {
 // SetRoundTrip sets the round-trip time for bytes that arrive from now on, on open connections too.
 func (n *Network) SetRoundTrip(d time.Duration) { n.oneWay.Store(int64(d / 2)) }
 
-// Hold makes all bytes that arrive from now on wait for the next Release. It cannot be undone.
-func (n *Network) Hold() {
+// HoldTraffic makes all bytes that arrive from now on wait for the next Release. It cannot be undone.
+func (n *Network) HoldTraffic() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.gate == nil {
@@ -48,7 +48,7 @@ func (n *Network) Hold() {
 	}
 }
 
-// Release delivers the held bytes. Bytes that arrive later are held again. Before Hold it does nothing.
+// Release delivers the held bytes. Bytes that arrive later are held again. Before HoldTraffic it does nothing.
 func (n *Network) Release() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -66,7 +66,7 @@ func (n *Network) InFlight() (held, moving int64) {
 	return n.held, n.moving.Load()
 }
 
-// scheduleDelivery counts size bytes as in flight, and returns their time of delivery. After Hold it also returns a channel that
+// scheduleDelivery counts size bytes as in flight, and returns their time of delivery. After HoldTraffic it also returns a channel that
 // the next Release closes; otherwise the channel is nil.
 func (n *Network) scheduleDelivery(size int) (due time.Time, gate <-chan struct{}) {
 	due = time.Now().Add(time.Duration(n.oneWay.Load()))

@@ -52,7 +52,7 @@ func (n *Network) relay(to, from *net.TCPConn, count *atomic.Int64) {
 			}
 		}
 		if err == nil { // after an error, the remaining pieces are dropped
-			if err = deliver(to, &p, clock); err != nil {
+			if err = writeWhenDue(to, &p, clock); err != nil {
 				from.Close()
 				to.Close()
 			}
@@ -85,8 +85,8 @@ func (n *Network) readChunks(pieces chan<- delayedChunk, from *net.TCPConn, coun
 	}
 }
 
-// deliver waits until a piece is due and writes it.
-func deliver(to *net.TCPConn, p *delayedChunk, clock *sleeper) error {
+// writeWhenDue waits until a piece is due and writes it.
+func writeWhenDue(to *net.TCPConn, p *delayedChunk, clock *sleeper) error {
 	if wait := time.Until(p.due); wait > 0 {
 		if err := clock.sleep(wait); err != nil {
 			return err

@@ -6,7 +6,7 @@
 //	streams    bad rows, event time, Kafka, external NATS servers and full disks
 //	fleet      real processes that are killed and partitioned; it has its own harness
 //
-// The tests are limited by CPU time. Give FewVersions to a job whose versions the test does not read, and leave large
+// The tests are limited by CPU time. Give OnlyFirstAndLastVersions to a job whose versions the test does not read, and leave large
 // sizes and further variants to the slow tier (see package testrun). Only tests that mostly wait are parallel. No
 // default test may depend on how fast a job runs.
 package e2e

@@ -34,9 +34,9 @@ func Parse(t *testing.T, yaml []byte, change func(*tidemill.Spec)) *spec.Documen
 // MakeUnbounded is a change for Parse that makes a job wait for new rows at the end of its topic.
 func MakeUnbounded(s *tidemill.Spec) { s.Train.UntilEnd = false }
 
-// FewVersions is a change for Parse that makes versions only of a job's first and last snapshots. The job also takes no
+// OnlyFirstAndLastVersions is a change for Parse that makes versions only of a job's first and last snapshots. The job also takes no
 // extra snapshots for the gate. That saves most of the work of a small job whose test reads only its final state.
-func FewVersions(s *tidemill.Spec) { s.Gate.Every = time.Hour }
+func OnlyFirstAndLastVersions(s *tidemill.Spec) { s.Gate.Every = time.Hour }
 
 // Jobs returns the job service of the node's current session. It waits for one, because a node briefly has none after
 // losing its lease.
@@ -54,8 +54,8 @@ func (s *System) Submit(doc *spec.Document) {
 	}
 }
 
-// SubmitFrom submits a job with a warm start. yes confirms the loss of state that cannot carry over.
-func (s *System) SubmitFrom(doc *spec.Document, from string, yes bool) (jobs.SubmitStatus, error) {
+// SubmitWarmStart submits a job with a warm start. yes confirms the loss of state that cannot carry over.
+func (s *System) SubmitWarmStart(doc *spec.Document, from string, yes bool) (jobs.SubmitStatus, error) {
 	return s.Jobs().SubmitFrom(s.Ctx, doc, jobs.From{Name: from, Yes: yes})
 }
 

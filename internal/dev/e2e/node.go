@@ -23,7 +23,7 @@ type System struct {
 func Start(t *testing.T, dir string, cfg node.Config) *System {
 	t.Helper()
 	s := StartWithoutWaiting(t, dir, cfg)
-	s.AwaitLead()
+	s.AwaitLeadership()
 	return s
 }
 
@@ -37,8 +37,8 @@ func StartWithoutWaiting(t *testing.T, dir string, cfg node.Config) *System {
 	return s
 }
 
-// AwaitLead waits until the node's trainer leads.
-func (s *System) AwaitLead() {
+// AwaitLeadership waits until the node's trainer leads.
+func (s *System) AwaitLeadership() {
 	s.T.Helper()
 	ctx, cancel := context.WithTimeout(s.Ctx, WaitTimeout)
 	defer cancel()

@@ -69,7 +69,7 @@ func (s *System) AwaitDeadLetters(job string) []deadletter.Letter {
 	}
 	var out []deadletter.Letter
 	s.Read(deadletter.TopicName(job), func(rec arrow.RecordBatch) {
-		letters, err := deadletter.Read(rec)
+		letters, err := deadletter.LettersFromRows(rec)
 		if err != nil {
 			s.T.Fatal(err)
 		}

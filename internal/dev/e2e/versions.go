@@ -49,7 +49,7 @@ func (s *System) CheckRebuild(model string) {
 			return false
 		}
 		version = numbers[len(numbers)-1]
-		v, err := registry.ReadVersionRecord(s.Ctx, s.Bucket(), model, version)
+		v, err := registry.ReadVersionMetadata(s.Ctx, s.Bucket(), model, version)
 		return err == nil && v.Snapshot == s.Manifest(model).Number
 	})
 	for _, since := range []int64{0, rebuild.Nearest} {

@@ -28,7 +28,7 @@ func newNetwork(t *testing.T) *Network {
 }
 
 // echo runs an echo server on a port of the network.
-func echo(t *testing.T, p Port) {
+func echo(t *testing.T, p ForwardedPort) {
 	t.Helper()
 	l, err := net.Listen("tcp4", p.Inside)
 	if err != nil {
@@ -49,7 +49,7 @@ func echo(t *testing.T, p Port) {
 	}()
 }
 
-func dial(t *testing.T, n *Network) (host Port, c net.Conn) {
+func dial(t *testing.T, n *Network) (host ForwardedPort, c net.Conn) {
 	t.Helper()
 	p, err := n.Listen("far", false)
 	if err != nil {

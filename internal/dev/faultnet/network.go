@@ -25,7 +25,7 @@ type Network struct {
 	pids    map[string]int      // process id of each host
 	inside  map[string]string   // host names, keyed by inside address
 	apart   map[string]struct{} // hosts cut off from the rest by Cut; nil if there is no such cut
-	ways    oneWay
+	ways    oneWayBlocks
 	blocked map[[2]string]struct{} // blocked pairs of hosts, stored in both orders
 	closers map[string]func()      // function that closes each port, keyed by outside address
 	links   map[string]Link        // degraded links, by host
@@ -76,8 +76,8 @@ func (n *Network) Close() {
 	n.wg.Wait()
 }
 
-// Port is the pair of addresses through which a process is reached.
-type Port struct {
+// ForwardedPort is the pair of addresses through which a process is reached.
+type ForwardedPort struct {
 	Inside  string // address on which the process listens
 	Outside string // address that other processes dial
 }
@@ -87,8 +87,8 @@ type Port struct {
 // unless a process kept that number when MovePort gave it a new proxy port.
 var insideIP = net.IPv4(127, 0, 77, 1)
 
-// insideFree returns an error if a process listens on a port number at insideIP.
-func insideFree(port int) error {
+// checkInsidePortFree returns an error if a process listens on a port number at insideIP.
+func checkInsidePortFree(port int) error {
 	l, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: insideIP, Port: port})
 	if err != nil {
 		return err
@@ -97,24 +97,26 @@ func insideFree(port int) error {
 }
 
 // Listen creates a TCP port for a host. If udp is true, it also creates a UDP port with the same number.
-func (n *Network) Listen(host string, udp bool) (Port, error) { return n.listen(host, udp, nil) }
+func (n *Network) Listen(host string, udp bool) (ForwardedPort, error) {
+	return n.listen(host, udp, nil)
+}
 
 // MovePort gives port p of a host another outside address. The old one refuses new connections from now on, and the inside address stays.
-func (n *Network) MovePort(host string, udp bool, p Port) (Port, error) {
+func (n *Network) MovePort(host string, udp bool, p ForwardedPort) (ForwardedPort, error) {
 	n.mu.Lock()
 	closeOld := n.closers[p.Outside]
 	delete(n.closers, p.Outside)
 	n.mu.Unlock()
 	inside, err := net.ResolveUDPAddr("udp4", p.Inside)
 	if closeOld == nil || err != nil {
-		return Port{}, tidemill.Invalid("%s is not a port of this network", "move one that Listen has returned", p.Outside)
+		return ForwardedPort{}, tidemill.Invalid("%s is not a port of this network", "move one that Listen has returned", p.Outside)
 	}
 	defer closeOld() // close the old port last, so that the new port gets another number
 	return n.listen(host, udp, inside)
 }
 
 // listen creates a port that forwards to inside. If inside is nil, it forwards to the same port number at insideIP.
-func (n *Network) listen(host string, udp bool, inside *net.UDPAddr) (Port, error) {
+func (n *Network) listen(host string, udp bool, inside *net.UDPAddr) (ForwardedPort, error) {
 	loopback := net.IPv4(127, 0, 0, 1)
 	var tcp *net.TCPListener
 	var packets *net.UDPConn
@@ -125,7 +127,7 @@ func (n *Network) listen(host string, udp bool, inside *net.UDPAddr) (Port, erro
 		}
 		port := tcp.Addr().(*net.TCPAddr).Port
 		if inside == nil {
-			err = insideFree(port)
+			err = checkInsidePortFree(port)
 		}
 		if err == nil && udp {
 			packets, err = net.ListenUDP("udp4", &net.UDPAddr{IP: loopback, Port: port})
@@ -136,12 +138,12 @@ func (n *Network) listen(host string, udp bool, inside *net.UDPAddr) (Port, erro
 		tcp.Close() // the port number is taken at insideIP or for UDP, so try another
 	}
 	if err != nil {
-		return Port{}, fmt.Errorf("no port for host %s: %w: %w", host, tidemill.ErrUnavailable, err)
+		return ForwardedPort{}, fmt.Errorf("no port for host %s: %w: %w", host, tidemill.ErrUnavailable, err)
 	}
 	if inside == nil {
 		inside = &net.UDPAddr{IP: insideIP, Port: tcp.Addr().(*net.TCPAddr).Port}
 	}
-	p := Port{Outside: tcp.Addr().String(), Inside: inside.String()}
+	p := ForwardedPort{Outside: tcp.Addr().String(), Inside: inside.String()}
 	closePort := func() {
 		tcp.Close()
 		if packets != nil {
@@ -197,7 +199,7 @@ func (n *Network) Block(a, b string) (unblock func()) {
 func (n *Network) Join() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.apart, n.ways = nil, oneWay{}
+	n.apart, n.ways = nil, oneWayBlocks{}
 	n.wakeWaiters()
 }
 
@@ -234,7 +236,7 @@ func (n *Network) Reset(host string) {
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.apart, n.ways = nil, oneWay{}
+	n.apart, n.ways = nil, oneWayBlocks{}
 	clear(n.links)
 	clear(n.blocked)
 	n.wakeWaiters()
@@ -293,9 +295,9 @@ func (n *Network) wait(d time.Duration) bool {
 	}
 }
 
-// sameSide reports whether two hosts are on the same side of the cut. An unknown sender is on neither side. The caller
+// onSameSideOfSplit reports whether two hosts are on the same side of the cut. An unknown sender is on neither side. The caller
 // must hold mu.
-func (n *Network) sameSide(a, b string) bool {
+func (n *Network) onSameSideOfSplit(a, b string) bool {
 	_, x := n.apart[a]
 	_, y := n.apart[b]
 	return a != "" && x == y

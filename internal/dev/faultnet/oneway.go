@@ -1,7 +1,7 @@
 package faultnet
 
-// oneWay holds the hosts whose traffic is cut in one direction only.
-type oneWay struct {
+// oneWayBlocks holds the hosts whose traffic is cut in one direction only.
+type oneWayBlocks struct {
 	mute map[string]struct{} // hosts whose outgoing traffic is cut
 	deaf map[string]struct{} // hosts whose incoming traffic is cut
 }
@@ -46,7 +46,7 @@ func (n *Network) canReach(from, to string) bool {
 	switch {
 	case n.hasNoCuts():
 		return true
-	case n.apart != nil && !n.sameSide(from, to):
+	case n.apart != nil && !n.onSameSideOfSplit(from, to):
 		return false
 	case from == to:
 		return true

@@ -41,7 +41,7 @@ func socketInode(local, remote *net.TCPAddr) string {
 		return ""
 	}
 	defer f.Close()
-	ends := [2]string{kernelAddr(local), kernelAddr(remote)}
+	ends := [2]string{procNetTCPAddr(local), procNetTCPAddr(remote)}
 	for lines := bufio.NewScanner(f); lines.Scan(); {
 		// The columns are: sl local_address rem_address st tx:rx tr:when retrnsmt uid timeout inode …
 		if f := strings.Fields(lines.Text()); len(f) > 9 && [2]string{f[1], f[2]} == ends && f[9] != "0" {
@@ -51,8 +51,8 @@ func socketInode(local, remote *net.TCPAddr) string {
 	return ""
 }
 
-// kernelAddr formats an address as in /proc/net/tcp: the IP as a hexadecimal number in native byte order, and then the
+// procNetTCPAddr formats an address as in /proc/net/tcp: the IP as a hexadecimal number in native byte order, and then the
 // port.
-func kernelAddr(a *net.TCPAddr) string {
+func procNetTCPAddr(a *net.TCPAddr) string {
 	return fmt.Sprintf("%08X:%04X", binary.NativeEndian.Uint32(a.IP.To4()), a.Port)
 }

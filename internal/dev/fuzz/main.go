@@ -47,7 +47,7 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 		fmt.Fprintln(out, "fuzz: -run and -skip are regular expressions, -time is positive, -parallel not negative:", err)
 		return 2
 	}
-	all, err := targets(ctx, f.Args())
+	all, err := listFuzzTargets(ctx, f.Args())
 	if err != nil {
 		fmt.Fprintln(out, "fuzz:", err)
 		return 1
@@ -117,9 +117,9 @@ func targetFilter(only, skip string) (func(name string) bool, error) {
 // target is one fuzz function of one package.
 type target struct{ pkg, dir, name string }
 
-// targets lists the fuzz functions of the given packages, or of the whole module if there are none. It builds only the
+// listFuzzTargets lists the fuzz functions of the given packages, or of the whole module if there are none. It builds only the
 // tests of packages whose source mentions testing.F.
-func targets(ctx context.Context, packages []string) ([]target, error) {
+func listFuzzTargets(ctx context.Context, packages []string) ([]target, error) {
 	if len(packages) == 0 {
 		packages = []string{"./..."}
 	}

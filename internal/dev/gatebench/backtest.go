@@ -35,11 +35,11 @@ var paces = [Paces][2]int{{50, 10}, {50, 1000}, {200, 10}, {200, 1000}, {1000, 1
 // combinations of version interval and serving delay. The argument ratings names the MovieLens file ml-100k-events.csv,
 // which adds an eleventh stream; it may be empty. If a name is given, only that stream is replayed.
 func RunBacktests(ctx context.Context, spec tidemill.GateSpec, ratings, name string) ([]BacktestResult, error) {
-	streams, err := replayStreams(ratings)
+	streams, err := backtestStreams(ratings)
 	if err != nil {
 		return nil, err
 	}
-	streams = slices.DeleteFunc(streams, func(s *stream) bool { return name != "" && s.name != name })
+	streams = slices.DeleteFunc(streams, func(s *sparseInputStream) bool { return name != "" && s.name != name })
 	cases := make([]BacktestResult, len(streams)*len(paces))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(runtime.GOMAXPROCS(0))
@@ -50,7 +50,7 @@ func RunBacktests(ctx context.Context, spec tidemill.GateSpec, ratings, name str
 				if err := ctx.Err(); err != nil {
 					return err
 				}
-				c, err := train(s, opt, pace[0]).backtest(spec, pace[1])
+				c, err := trainLinearModel(s, opt, pace[0]).backtest(spec, pace[1])
 				if err != nil {
 					return err
 				}
@@ -79,10 +79,10 @@ type optimizer struct {
 
 // bestOptimizer returns the optimizer whose versions have the lowest loss on the stream. If s.fast is set, it instead
 // returns the optimizer with the lowest progressive validation loss, whose versions go stale quickly.
-func (s *stream) bestOptimizer() (best optimizer) {
+func (s *sparseInputStream) bestOptimizer() (best optimizer) {
 	least := math.Inf(1)
 	for _, o := range []optimizer{{true, 0.02}, {true, 0.05}, {true, 0.1}, {true, 0.2}, {true, 0.5}, {false, 0.002}, {false, 0.01}, {false, 0.03}, {false, 0.1}, {false, 0.3}, {false, 0.8}} {
-		t := train(s, o, 200)
+		t := trainLinearModel(s, o, 200)
 		loss := t.progressive
 		if !s.fast {
 			loss = t.ungatedLoss(100)
@@ -95,10 +95,12 @@ func (s *stream) bestOptimizer() (best optimizer) {
 }
 
 // newestReadyVersion returns the newest version that can serve a row, or 0.
-func (t *training) newestReadyVersion(row, lag int) int64 { return int64(max(0, row-lag) / t.every) }
+func (t *linearTrainingPass) newestReadyVersion(row, lag int) int64 {
+	return int64(max(0, row-lag) / t.every)
+}
 
 // ungatedLoss returns the sum of the losses if the newest version always serves.
-func (t *training) ungatedLoss(lag int) (sum float64) {
+func (t *linearTrainingPass) ungatedLoss(lag int) (sum float64) {
 	for row := range t.labels {
 		sum += t.versionLoss(t.newestReadyVersion(row, lag), row)
 	}
@@ -106,8 +108,8 @@ func (t *training) ungatedLoss(lag int) (sum float64) {
 }
 
 // backtest answers each row with the gate's champion, and then gives the gate the row's label.
-func (t *training) backtest(spec tidemill.GateSpec, lag int) (BacktestResult, error) {
-	d := newDriver(spec, tidemill.Delay{}, !t.regression)
+func (t *linearTrainingPass) backtest(spec tidemill.GateSpec, lag int) (BacktestResult, error) {
+	d := newGateDriver(spec, tidemill.Delay{}, !t.regression)
 	var (
 		served, baseline float64
 		harm             maxRunSum
@@ -118,7 +120,7 @@ func (t *training) backtest(spec tidemill.GateSpec, lag int) (BacktestResult, er
 		if v := t.newestReadyVersion(row, lag); v > offered {
 			e := gate.Offer{Version: v, Last: true}
 			t.compareWithNewest(d, &e, first, row)
-			d.offer(e)
+			d.offerVersion(e)
 			offered = v
 		}
 		own, constant := t.versionLoss(d.Champion().Version, row), t.versionLoss(0, row)

@@ -31,7 +31,7 @@ const warmUp = 2000
 
 // A situation is a job in operation. Each of its rows is requested when it happens, and is trained when its label arrives.
 type situation struct {
-	*stream
+	*sparseInputStream
 	opt   optimizer
 	every int  // number of rows between two versions
 	live  bool // whether the job has live updates
@@ -61,7 +61,7 @@ func RunSituations(ctx context.Context, spec tidemill.GateSpec, name string) ([]
 	for i := range all {
 		g.Go(func() error {
 			s := &all[i]
-			r := &situationRun{situation: s, t: newTraining(s.stream, s.opt, s.every), d: newDriver(spec, s.delay, !s.regression)}
+			r := &situationRun{situation: s, t: newLinearTrainingPass(s.sparseInputStream, s.opt, s.every), d: newGateDriver(spec, s.delay, !s.regression)}
 			results[i] = r.run(ctx)
 			return errors.Join(r.d.err, ctx.Err())
 		})
@@ -72,7 +72,7 @@ func RunSituations(ctx context.Context, spec tidemill.GateSpec, name string) ([]
 // situationRun is the state of a situation's run.
 type situationRun struct {
 	*situation
-	t       *training
+	t       *linearTrainingPass
 	d       *gateDriver
 	learned int   // number of rows that were trained
 	cuts    []int // number of rows that each version was trained on
@@ -89,9 +89,9 @@ func (o *situationRun) run(ctx context.Context) SituationResult {
 	for row := o.backlog; row < len(o.labels) && ctx.Err() == nil; row++ {
 		arrived := row - int(o.delay.Rows)
 		for !o.ends && o.learned < arrived-arrived%max(1, o.batch) {
-			o.learnLive()
+			o.scoreAndLearnNextRow()
 		}
-		if o.isOld(row) || row < warmUp {
+		if o.isBackfillRow(row) || row < warmUp {
 			continue
 		}
 		own, newest, constant := o.requestLosses(row)
@@ -104,12 +104,12 @@ func (o *situationRun) run(ctx context.Context) SituationResult {
 	}
 }
 
-func (o *situationRun) isOld(row int) bool {
+func (o *situationRun) isBackfillRow(row int) bool {
 	return o.old.First <= int64(row) && int64(row) < o.old.Next
 }
 
-// baselineAt returns the prediction for a row of a baseline that has learned the given number of rows.
-func (o *situationRun) baselineAt(learned, row int) float64 {
+// baselinePrediction returns the prediction for a row of a baseline that has learned the given number of rows.
+func (o *situationRun) baselinePrediction(learned, row int) float64 {
 	if o.classes > 0 { // the prediction depends on the row's label, so use the first such row after the learned ones
 		learned += slices.Index(o.labels[learned:], o.labels[row])
 	}
@@ -122,7 +122,7 @@ func (o *situationRun) requestLosses(row int) (served, newest, constant float64)
 	if o.truth != nil {
 		label = o.truth[row]
 	}
-	constant = t.predictionLoss(o.baselineAt(o.learned, row), label)
+	constant = t.predictionLoss(o.baselinePrediction(o.learned, row), label)
 	stored := func(version int64) float64 {
 		if version == 0 {
 			return constant
@@ -150,15 +150,15 @@ func (o *situationRun) learn() {
 	}
 }
 
-// offer makes a version and offers it to the gate.
-func (o *situationRun) offer() {
+// makeAndOfferVersion makes a version and offers it to the gate.
+func (o *situationRun) makeAndOfferVersion() {
 	e := gate.Offer{Version: o.t.makeVersion(), Cut: tidemill.Cut{int64(o.learned)}, Last: o.learned >= o.backlog, Examples: int64(o.learned)}
 	e.Ready = tidemill.Cut{int64(max(o.learned, o.backlog))}
 	o.cuts = append(o.cuts, o.learned)
-	if o.d.Newest().Version != 0 && !o.isOld(o.learned-1) {
+	if o.d.Newest().Version != 0 && !o.isBackfillRow(o.learned-1) {
 		o.t.compareWithNewest(o.d, &e, o.first, o.learned)
 	}
-	o.d.offer(e)
+	o.d.offerVersion(e)
 }
 
 // learnBacklog trains on the rows that exist at submit, with a version after each tenth unless
@@ -177,11 +177,11 @@ func (o *situationRun) learnBacklog() {
 				}
 			}
 			d.step(e)
-			o.scoreDelayed(row, false)
+			o.scoreAtLabelDelay(row, false)
 		}
 		o.learn()
 		if o.learned%cmp.Or(o.every, o.backlog/10) == 0 {
-			o.offer()
+			o.makeAndOfferVersion()
 		}
 	}
 	if o.ends {
@@ -189,12 +189,12 @@ func (o *situationRun) learnBacklog() {
 	}
 }
 
-// learnLive passes the next row to the gate and to the learner.
-func (o *situationRun) learnLive() {
+// scoreAndLearnNextRow passes the next row to the gate and to the learner.
+func (o *situationRun) scoreAndLearnNextRow() {
 	d, t, row := o.d, o.t, o.learned
 	switch {
 	case d.Newest().Version == 0:
-	case o.isOld(row):
+	case o.isBackfillRow(row):
 		if int64(row) == o.old.First {
 			d.step(gate.History{Rows: o.old.Next - o.old.First, End: tidemill.Cut{o.old.Next}})
 		}
@@ -207,7 +207,7 @@ func (o *situationRun) learnLive() {
 		}
 		t.bufferRow(d, row, loss)
 		d.flush()
-		o.scoreDelayed(row, true)
+		o.scoreAtLabelDelay(row, true)
 		if d.Stuck() {
 			o.first = row + 1
 		}
@@ -217,19 +217,19 @@ func (o *situationRun) learnLive() {
 	}
 	o.learn()
 	if o.learned%o.every == 0 {
-		o.offer()
+		o.makeAndOfferVersion()
 	}
 }
 
-// scoreDelayed scores a row at the label delay, if the job has one.
-func (o *situationRun) scoreDelayed(row int, live bool) {
+// scoreAtLabelDelay scores a row at the label delay, if the job has one.
+func (o *situationRun) scoreAtLabelDelay(row int, live bool) {
 	e := gate.Delayed{By: o.d.Marked(0, int64(row), int64(row)), Live: live}
 	if e.By == 0 && !live && !o.delay.IsZero() {
 		e.By, e.Early = o.d.Newest().Version, true
 	}
 	if e.By != 0 {
 		e.Loss = []float32{float32(o.t.versionLoss(e.By, row))}
-		e.Prior = []float32{float32(o.t.predictionLoss(o.baselineAt(o.cuts[e.By-1], row), o.labels[row]))}
+		e.Prior = []float32{float32(o.t.predictionLoss(o.baselinePrediction(o.cuts[e.By-1], row), o.labels[row]))}
 		o.d.step(e)
 	}
 }

@@ -11,19 +11,19 @@ import (
 
 // situations returns the cases of RunSituations. docs/design/gate.md names the rule that each one needs.
 func situations() ([]situation, error) {
-	power, err := exampleTable("power/elec2.csv.gz")
+	power, err := readExampleCSV("power/elec2.csv.gz")
 	if err != nil {
 		return nil, err
 	}
-	prices := func(name string) *stream {
-		s := elec2(power)
+	prices := func(name string) *sparseInputStream {
+		s := encodeElec2(power)
 		s.name = name
 		return s
 	}
-	steady := func(name string, rows int, rate float64) *stream {
+	steady := func(name string, rows int, rate float64) *sparseInputStream {
 		return plantedEffects{name: name, rows: rows, seed: 31, rate: rate, signal: 1.5}.stream()
 	}
-	settling := func(name string) *stream { // the meaning of the inputs flips at first, and in the last rows of the backlog
+	settling := func(name string) *sparseInputStream { // the meaning of the inputs flips at first, and in the last rows of the backlog
 		s := steady(name, 12_000, 0.5)
 		for _, first := range []int{1000, 3000, 5000} {
 			invertLabels(s, first, first+1000)
@@ -35,27 +35,27 @@ func situations() ([]situation, error) {
 	backfill := tidemill.Range{First: 15_000, Next: 25_000}
 
 	return []situation{
-		{stream: prices("live-prices"), opt: fast, every: 500, live: true},
-		{stream: levelShiftStream("live-levels", 30_000), opt: optimizer{false, 0.1}, every: 500, live: true},
-		{stream: levelShiftStream("live-gaps", 30_000), opt: optimizer{false, 0.02}, every: 100, live: true, gaps: true},
-		{stream: rareLabelErrorStream("wrong-labels", 40_000), opt: optimizer{true, 3}, every: 500},
-		{stream: steady("live-damage", 30_000, 0.3), opt: slow, every: 1000, live: true, damaged: []int{15_500}},
-		{stream: steady("nightly-damage", 30_000, 0.3), opt: slow, every: 1000, live: true, batch: 5000, damaged: []int{14_990}},
+		{sparseInputStream: prices("live-prices"), opt: fast, every: 500, live: true},
+		{sparseInputStream: levelShiftStream("live-levels", 30_000), opt: optimizer{false, 0.1}, every: 500, live: true},
+		{sparseInputStream: levelShiftStream("live-gaps", 30_000), opt: optimizer{false, 0.02}, every: 100, live: true, gaps: true},
+		{sparseInputStream: rareLabelErrorStream("wrong-labels", 40_000), opt: optimizer{true, 3}, every: 500},
+		{sparseInputStream: steady("live-damage", 30_000, 0.3), opt: slow, every: 1000, live: true, damaged: []int{15_500}},
+		{sparseInputStream: steady("nightly-damage", 30_000, 0.3), opt: slow, every: 1000, live: true, batch: 5000, damaged: []int{14_990}},
 
-		{stream: burstyLabelStream("delay-bursts", 40_000), opt: fast, every: 250, live: true, delay: rows(1000)},
-		{stream: prices("delay-prices"), opt: slow, every: 250, live: true, delay: rows(1000)},
-		{stream: invertLabels(steady("delay-bad-hours", 40_000, 0.3), 20_000, 20_400), opt: slow, every: 1000, live: true, delay: rows(4000)},
+		{sparseInputStream: burstyLabelStream("delay-bursts", 40_000), opt: fast, every: 250, live: true, delay: rows(1000)},
+		{sparseInputStream: prices("delay-prices"), opt: slow, every: 250, live: true, delay: rows(1000)},
+		{sparseInputStream: invertLabels(steady("delay-bad-hours", 40_000, 0.3), 20_000, 20_400), opt: slow, every: 1000, live: true, delay: rows(4000)},
 
-		{stream: invertLabels(steady("backlog-bad-end", 12_000, 0.3), 9850, 9900), opt: slow, backlog: 10_000, ends: true},
-		{stream: invertLabels(steady("backlog-delay", 12_000, 0.3), 9400, 10_000), opt: optimizer{true, 0.1}, every: 125, backlog: 10_000, ends: true, delay: rows(500)},
-		{stream: settling("backlog-forever"), opt: slow, backlog: 10_000, ends: true, delay: tidemill.Delay{Forever: true}},
-		{stream: eightClasses("new-classes", classRange{5000, 0, 2}, classRange{5700, 2, 5}, classRange{9000, 0, 5}, classRange{9700, 5, 8}), opt: optimizer{true, 0.5}, backlog: 10_000, ends: true},
-		{stream: eightClasses("late-classes", classRange{27_000, 0, 2}, classRange{29_480, 2, 8}, classRange{30_000, 0, 2}), opt: optimizer{true, 0.2}, backlog: 30_000, ends: true},
-		{stream: heavyTailStream("small-table"), opt: optimizer{true, 0.5}, backlog: 60, ends: true},
-		{stream: invertLabels(steady("backfill", 40_000, 0.3), 15_000, 25_000), opt: optimizer{false, 0.01}, every: 1000, live: true, old: backfill},
+		{sparseInputStream: invertLabels(steady("backlog-bad-end", 12_000, 0.3), 9850, 9900), opt: slow, backlog: 10_000, ends: true},
+		{sparseInputStream: invertLabels(steady("backlog-delay", 12_000, 0.3), 9400, 10_000), opt: optimizer{true, 0.1}, every: 125, backlog: 10_000, ends: true, delay: rows(500)},
+		{sparseInputStream: settling("backlog-forever"), opt: slow, backlog: 10_000, ends: true, delay: tidemill.Delay{Forever: true}},
+		{sparseInputStream: eightClassTextStream("new-classes", classRange{5000, 0, 2}, classRange{5700, 2, 5}, classRange{9000, 0, 5}, classRange{9700, 5, 8}), opt: optimizer{true, 0.5}, backlog: 10_000, ends: true},
+		{sparseInputStream: eightClassTextStream("late-classes", classRange{27_000, 0, 2}, classRange{29_480, 2, 8}, classRange{30_000, 0, 2}), opt: optimizer{true, 0.2}, backlog: 30_000, ends: true},
+		{sparseInputStream: heavyTailStream("small-table"), opt: optimizer{true, 0.5}, backlog: 60, ends: true},
+		{sparseInputStream: invertLabels(steady("backfill", 40_000, 0.3), 15_000, 25_000), opt: optimizer{false, 0.01}, every: 1000, live: true, old: backfill},
 
-		{stream: roomOccupancyStream("weekend", 9), opt: optimizer{true, 0.5}, every: 200, live: true},
-		{stream: zeroLabelsPeriodically(steady("waves", 60_000, 0.02), 4000, 7000), opt: slow, every: 500, live: true},
+		{sparseInputStream: roomOccupancyStream("weekend", 9), opt: optimizer{true, 0.5}, every: 200, live: true},
+		{sparseInputStream: zeroLabelsPeriodically(steady("waves", 60_000, 0.02), 4000, 7000), opt: slow, every: 500, live: true},
 		labelOutage(steady("outage", 20_000, 0.3), slow, 10_000, 15_000),
 		labelOutage(steady("outage-rare", 100_000, 0.02), slow, 40_000, 80_000),
 		labelOutage(roomOccupancyStream("outage-office", 5), optimizer{true, 0.5}, 720+500, 5*720),
@@ -65,8 +65,8 @@ func situations() ([]situation, error) {
 
 // heavyTailStream returns a stream of amounts with a heavy tail, about which the inputs say nothing. With about one seed in ten,
 // such as this one, a model of the first 60 rows seems to beat the baseline.
-func heavyTailStream(name string) *stream {
-	s, rng := newStream(name), rand.New(rand.NewPCG(37, 40))
+func heavyTailStream(name string) *sparseInputStream {
+	s, rng := newSparseInputStream(name), rand.New(rand.NewPCG(37, 40))
 	s.regression = true
 	for range 4000 {
 		for k := range 3 {
@@ -78,14 +78,14 @@ func heavyTailStream(name string) *stream {
 }
 
 // labelOutage returns a job whose topic has the label 0 in the rows [first, next).
-func labelOutage(s *stream, opt optimizer, first, next int) situation {
+func labelOutage(s *sparseInputStream, opt optimizer, first, next int) situation {
 	truth := slices.Clone(s.labels)
 	clear(s.labels[first:next])
-	return situation{stream: s, opt: opt, every: 200, live: true, truth: truth}
+	return situation{sparseInputStream: s, opt: opt, every: 200, live: true, truth: truth}
 }
 
 // invertLabels inverts the binary labels of the rows [first, next).
-func invertLabels(s *stream, first, next int) *stream {
+func invertLabels(s *sparseInputStream, first, next int) *sparseInputStream {
 	for i := first; i < next; i++ {
 		s.labels[i] = 1 - s.labels[i]
 	}
@@ -93,7 +93,7 @@ func invertLabels(s *stream, first, next int) *stream {
 }
 
 // zeroLabelsPeriodically sets the labels to 0 in each period, from the given row of the period on.
-func zeroLabelsPeriodically(s *stream, from, period int) *stream {
+func zeroLabelsPeriodically(s *sparseInputStream, from, period int) *sparseInputStream {
 	for i := range s.labels {
 		if i%period >= from {
 			s.labels[i] = 0
@@ -103,8 +103,8 @@ func zeroLabelsPeriodically(s *stream, from, period int) *stream {
 }
 
 // rareLabelErrorStream returns a stream whose inputs decide the label, except that one label in 2,000 is wrong.
-func rareLabelErrorStream(name string, rows int) *stream {
-	s, rng := newStream(name), rand.New(rand.NewPCG(36, 1))
+func rareLabelErrorStream(name string, rows int) *sparseInputStream {
+	s, rng := newSparseInputStream(name), rand.New(rand.NewPCG(36, 1))
 	for range rows {
 		kind := rng.IntN(4)
 		s.addNumber(0, 4*float64(2*(kind%2)-1))
@@ -116,8 +116,8 @@ func rareLabelErrorStream(name string, rows int) *stream {
 
 // burstyLabelStream returns a stream whose labels come in runs, and whose inputs say nothing. A model that repeats the last labels
 // looks good on the next row, and is useless a little later.
-func burstyLabelStream(name string, rows int) *stream {
-	s, rng, on := newStream(name), rand.New(rand.NewPCG(32, 1)), false
+func burstyLabelStream(name string, rows int) *sparseInputStream {
+	s, rng, on := newSparseInputStream(name), rand.New(rand.NewPCG(32, 1)), false
 	for range rows {
 		on = on != (rng.IntN(100) == 0)
 		s.addCategory(0, strconv.Itoa(rng.IntN(5)))
@@ -127,8 +127,8 @@ func burstyLabelStream(name string, rows int) *stream {
 }
 
 // levelShiftStream returns a time series whose level wanders and sometimes jumps, so that neighbouring rows fail together.
-func levelShiftStream(name string, rows int) *stream {
-	s, rng, level := newStream(name), rand.New(rand.NewPCG(33, 1)), 0.0
+func levelShiftStream(name string, rows int) *sparseInputStream {
+	s, rng, level := newSparseInputStream(name), rand.New(rand.NewPCG(33, 1)), 0.0
 	s.regression = true
 	for range rows {
 		level = 0.995*level + 0.05*rng.NormFloat64()
@@ -145,9 +145,9 @@ func levelShiftStream(name string, rows int) *stream {
 // A classRange gives the rows before the row number until the classes [first, next).
 type classRange struct{ until, first, next int }
 
-// eightClasses returns a stream of short texts whose classes follow the ranges. It ends with 2,000 rows of all classes.
-func eightClasses(name string, ranges ...classRange) *stream {
-	s, rng := newStream(name), rand.New(rand.NewPCG(34, 1))
+// eightClassTextStream returns a stream of short texts whose classes follow the ranges. It ends with 2,000 rows of all classes.
+func eightClassTextStream(name string, ranges ...classRange) *sparseInputStream {
+	s, rng := newSparseInputStream(name), rand.New(rand.NewPCG(34, 1))
 	s.classes = 8
 	ranges = append(ranges, classRange{ranges[len(ranges)-1].until + 2000, 0, 8})
 	for i := range ranges[len(ranges)-1].until {
@@ -167,8 +167,8 @@ func eightClasses(name string, ranges ...classRange) *stream {
 
 // roomOccupancyStream returns whether a room is in use, every two minutes from a Monday on. It is empty at night and at weekends,
 // and the sun makes Sunday as bright as a working day.
-func roomOccupancyStream(name string, days int) *stream {
-	s, rng := newStream(name), rand.New(rand.NewPCG(35, 1))
+func roomOccupancyStream(name string, days int) *sparseInputStream {
+	s, rng := newSparseInputStream(name), rand.New(rand.NewPCG(35, 1))
 	for minute := 0; minute < days*1440; minute += 2 {
 		day, hour := minute/1440%7, float64(minute%1440)/60
 		busy := indicator(day < 5 && 8 <= hour && hour < 18 && (minute%60 < 50 && rng.IntN(10) > 0))

@@ -85,7 +85,7 @@ func RunSteadyStreams(ctx context.Context, spec tidemill.GateSpec, rows int, see
 	g.SetLimit(runtime.GOMAXPROCS(0))
 	for i := range streams {
 		g.Go(func() (err error) {
-			streams[i].tune()
+			streams[i].calibrateSignalAndSpread()
 			results[i], err = streams[i].run(ctx, spec, rows, rand.New(rand.NewPCG(seed, uint64(i))))
 			return err
 		})
@@ -133,8 +133,8 @@ func (s *steadyStream) meanLoss(p *lossTable) (sum float64) {
 	return sum
 }
 
-// redraw gives standard normal errors their next values, whose correlation with the last ones is rho.
-func (t *lossTable) redraw(rho float64, rng *rand.Rand) *lossTable {
+// redrawCorrelatedErrors gives standard normal errors their next values, whose correlation with the last ones is rho.
+func (t *lossTable) redrawCorrelatedErrors(rho float64, rng *rand.Rand) *lossTable {
 	for k := range t {
 		for c := range t[k] {
 			t[k][c] = rho*t[k][c] + math.Sqrt(1-rho*rho)*rng.NormFloat64()
@@ -156,8 +156,8 @@ func bisect(x *float64, want float64, f func() float64) {
 	}
 }
 
-// tune finds the signal and spread that give the stream's gain and noise.
-func (s *steadyStream) tune() {
+// calibrateSignalAndSpread finds the signal and spread that give the stream's gain and noise.
+func (s *steadyStream) calibrateSignalAndSpread() {
 	s.variance = math.Expm1(s.tail * s.tail)
 	if s.tail < 0 {
 		s.variance = 1 / (s.tail * (s.tail + 2))
@@ -188,7 +188,7 @@ func (s *steadyStream) tune() {
 	bisect(&s.spread, s.noise, func() (sum float64) {
 		rng := rand.New(rand.NewPCG(1, 1))
 		for range 100 {
-			sum += s.meanLoss(s.predictorLosses(new(lossTable).redraw(0, rng))) / 100
+			sum += s.meanLoss(s.predictorLosses(new(lossTable).redrawCorrelatedErrors(0, rng))) / 100
 		}
 		return (sum - s.meanLoss(&s.truth)) / s.meanLoss(&s.baseline)
 	})
@@ -233,7 +233,7 @@ func (s *steadyStream) loss(p *lossTable, kind int, label float64) float64 {
 const maxRowNats = 50
 
 func (s *steadyStream) run(ctx context.Context, spec tidemill.GateSpec, rows int, rng *rand.Rand) (SteadyResult, error) {
-	d, errors := newDriver(spec, tidemill.Delay{}, s.shares != nil), new(lossTable).redraw(0, rng)
+	d, errors := newGateDriver(spec, tidemill.Delay{}, s.shares != nil), new(lossTable).redrawCorrelatedErrors(0, rng)
 	versions := map[int64]*lossTable{0: &s.baseline}
 	var harm maxRunSum
 	batch := func(n int, inverted bool) {
@@ -249,8 +249,8 @@ func (s *steadyStream) run(ctx context.Context, spec tidemill.GateSpec, rows int
 	served, byNewest := 0, 0
 	for at := 0; at < rows && d.err == nil && ctx.Err() == nil; at += steadyBatch {
 		if at%steadyEvery == 0 && (at == 0 || !s.frozen) {
-			next := map[int64]*lossTable{0: &s.baseline, int64(at/steadyEvery + 1): s.predictorLosses(errors.redraw(0.7, rng))}
-			d.offer(gate.Offer{Version: int64(at/steadyEvery + 1), Last: true})
+			next := map[int64]*lossTable{0: &s.baseline, int64(at/steadyEvery + 1): s.predictorLosses(errors.redrawCorrelatedErrors(0.7, rng))}
+			d.offerVersion(gate.Offer{Version: int64(at/steadyEvery + 1), Last: true})
 			for _, v := range d.Answering() {
 				if next[v] == nil {
 					next[v] = versions[v]

@@ -18,8 +18,8 @@ import (
 	"github.com/tidemill/tidemill/examples"
 )
 
-// stream is a table in time order, as sparse inputs of a linear model.
-type stream struct {
+// sparseInputStream is a table in time order, as sparse inputs of a linear model.
+type sparseInputStream struct {
 	name             string
 	regression, fast bool
 	classes          int // number of classes if there are more than two, and otherwise 0
@@ -40,16 +40,18 @@ type sparseInput struct {
 	value float32
 }
 
-func newStream(name string) *stream { return &stream{name: name, ids: map[inputKey]int32{}} }
+func newSparseInputStream(name string) *sparseInputStream {
+	return &sparseInputStream{name: name, ids: map[inputKey]int32{}}
+}
 
-func (s *stream) row(i int) []sparseInput {
+func (s *sparseInputStream) row(i int) []sparseInput {
 	if i == 0 {
 		return s.inputs[:s.ends[0]]
 	}
 	return s.inputs[s.ends[i-1]:s.ends[i]]
 }
 
-func (s *stream) add(k inputKey, x float64) {
+func (s *sparseInputStream) addInput(k inputKey, x float64) {
 	id, known := s.ids[k]
 	if !known {
 		id = int32(len(s.ids))
@@ -58,11 +60,13 @@ func (s *stream) add(k inputKey, x float64) {
 	s.inputs = append(s.inputs, sparseInput{id, float32(x)})
 }
 
-func (s *stream) addNumber(column int, x float64)      { s.add(inputKey{column, ""}, x) }
-func (s *stream) addCategory(column int, value string) { s.add(inputKey{column, "=" + value}, 1) }
+func (s *sparseInputStream) addNumber(column int, x float64) { s.addInput(inputKey{column, ""}, x) }
+func (s *sparseInputStream) addCategory(column int, value string) {
+	s.addInput(inputKey{column, "=" + value}, 1)
+}
 
 // endRow adds the intercept and the label.
-func (s *stream) endRow(label float64) {
+func (s *sparseInputStream) endRow(label float64) {
 	s.addNumber(-1, 1)
 	s.ends, s.labels = append(s.ends, len(s.inputs)), append(s.labels, label)
 }
@@ -74,21 +78,21 @@ func indicator(b bool) float64 {
 	return 0
 }
 
-func replayStreams(ratings string) ([]*stream, error) {
-	power, err := exampleTable("power/elec2.csv.gz")
+func backtestStreams(ratings string) ([]*sparseInputStream, error) {
+	power, err := readExampleCSV("power/elec2.csv.gz")
 	if err != nil {
 		return nil, err
 	}
-	traffic, err := exampleTable("intrusion/nsl-kdd-train20.csv.gz")
+	traffic, err := readExampleCSV("intrusion/nsl-kdd-train20.csv.gz")
 	if err != nil {
 		return nil, err
 	}
-	fast := elec2(power)
+	fast := encodeElec2(power)
 	fast.name, fast.fast = "elec2-fast", true
 	attack := func(r []string) bool { return r[attackColumn] != "normal" }
-	streams := []*stream{
-		elec2(power), fast,
-		encodeStream("kdd-bursts", inBursts(traffic), attack, attackColumn, attackColumn+1), encodeStream("kdd", traffic, attack, attackColumn, attackColumn+1),
+	streams := []*sparseInputStream{
+		encodeElec2(power), fast,
+		encodeStream("kdd-bursts", reorderIntoAttackBursts(traffic), attack, attackColumn, attackColumn+1), encodeStream("kdd", traffic, attack, attackColumn, attackColumn+1),
 		plantedEffects{name: "clicks", rows: 100_000, seed: 21, rate: 0.01, signal: 1}.stream(),
 		plantedEffects{name: "steady", rows: 60_000, seed: 23, rate: 0.3, signal: 1}.stream(),
 		plantedEffects{name: "nothing", rows: 60_000, seed: 24, rate: 0.3}.stream(),
@@ -104,7 +108,7 @@ func replayStreams(ratings string) ([]*stream, error) {
 		return nil, tidemill.Invalid("%v", "examples/ratings/README.md says how to make the file", err)
 	}
 	defer f.Close()
-	rows, err := readTable(ratings, f)
+	rows, err := readCSVRows(ratings, f)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +118,7 @@ func replayStreams(ratings string) ([]*stream, error) {
 	return append(streams, encodeStream("movies", rows, func(r []string) bool { return parseCell(r[3]) >= 4 }, 0, 3)), nil
 }
 
-func exampleTable(name string) ([][]string, error) {
+func readExampleCSV(name string) ([][]string, error) {
 	f, err := examples.FS.Open(name)
 	if err != nil {
 		return nil, err
@@ -124,11 +128,11 @@ func exampleTable(name string) ([][]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return readTable(name, z)
+	return readCSVRows(name, z)
 }
 
-// readTable returns the rows of a CSV file without its header.
-func readTable(name string, in io.Reader) ([][]string, error) {
+// readCSVRows returns the rows of a CSV file without its header.
+func readCSVRows(name string, in io.Reader) ([][]string, error) {
 	rows, err := csv.NewReader(in).ReadAll()
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w: %w", name, tidemill.ErrInvalid, err)
@@ -142,9 +146,9 @@ func parseCell(cell string) float64 {
 	return x
 }
 
-// elec2 encodes the Elec2 rows as the half hour of the day, a price bucket, and five numbers.
-func elec2(rows [][]string) *stream {
-	s := newStream("elec2")
+// encodeElec2 encodes the Elec2 rows as the half hour of the day, a price bucket, and five numbers.
+func encodeElec2(rows [][]string) *sparseInputStream {
+	s := newSparseInputStream("elec2")
 	for _, r := range rows {
 		s.addCategory(0, fmt.Sprint(math.Round(parseCell(r[0])*47)))
 		s.addCategory(1, fmt.Sprint(max(0, min(19, 1+math.Floor(18*math.Log(parseCell(r[1])/0.01+1e-9)/math.Log(30))))))
@@ -159,8 +163,8 @@ func elec2(rows [][]string) *stream {
 // attackColumn is the index of the NSL-KDD column that holds the kind of attack.
 const attackColumn = 41
 
-// inBursts reorders NSL-KDD into normal traffic with bursts of one kind of attack.
-func inBursts(rows [][]string) (out [][]string) {
+// reorderIntoAttackBursts reorders NSL-KDD into normal traffic with bursts of one kind of attack.
+func reorderIntoAttackBursts(rows [][]string) (out [][]string) {
 	rng, kinds := rand.New(rand.NewPCG(5, 5)), map[string][][]string{}
 	for _, r := range rows {
 		kinds[r[attackColumn]] = append(kinds[r[attackColumn]], r)
@@ -181,8 +185,8 @@ func inBursts(rows [][]string) (out [][]string) {
 }
 
 // encodeStream builds a stream whose inputs are all columns except those in skip.
-func encodeStream(name string, rows [][]string, positive func([]string) bool, skip ...int) *stream {
-	s := newStream(name)
+func encodeStream(name string, rows [][]string, positive func([]string) bool, skip ...int) *sparseInputStream {
+	s := newSparseInputStream(name)
 	var encoders []func(row []string)
 	for c := range rows[0] {
 		if !slices.Contains(skip, c) {
@@ -200,7 +204,7 @@ func encodeStream(name string, rows [][]string, positive func([]string) bool, sk
 
 // columnEncoder returns a function that adds the inputs of one column. A number yields its standardized logarithm and one
 // category, which is its value or one of 16 quantile buckets of the sample. A text yields one category per word.
-func (s *stream) columnEncoder(column int, sample [][]string) func(row []string) {
+func (s *sparseInputStream) columnEncoder(column int, sample [][]string) func(row []string) {
 	squash := func(x float64) float64 { return math.Copysign(math.Log1p(math.Abs(x)), x) }
 	var values, edges []float64
 	distinct, mean, variance := map[string]bool{}, 0.0, 0.0
@@ -242,8 +246,8 @@ type plantedEffects struct {
 	turn         int     // number of rows after which half of the numeric effects change their sign; 0 means never
 }
 
-func (p plantedEffects) stream() *stream {
-	s, rng := newStream(p.name), rand.New(rand.NewPCG(p.seed, 1))
+func (p plantedEffects) stream() *sparseInputStream {
+	s, rng := newSparseInputStream(p.name), rand.New(rand.NewPCG(p.seed, 1))
 	effects := make([]float64, 500)
 	for i := range effects {
 		effects[i] = rng.NormFloat64()
@@ -273,8 +277,8 @@ func (p plantedEffects) stream() *stream {
 }
 
 // revenueStream returns a regression stream whose labels are mostly zero, and otherwise log-normal amounts.
-func revenueStream(rows int, seed uint64) *stream {
-	s, rng := newStream("revenue"), rand.New(rand.NewPCG(seed, 2))
+func revenueStream(rows int, seed uint64) *sparseInputStream {
+	s, rng := newSparseInputStream("revenue"), rand.New(rand.NewPCG(seed, 2))
 	s.regression = true
 	for range rows {
 		score := 0.0

@@ -17,10 +17,10 @@ var places = []struct {
 	{"optimizer", "RMSProp", []string{"ps/optim/adaptive.go"}}, // a new optimizer also needs an entry in the list in rule.go
 	{"transform of numbers", "Subtract", []string{
 		"internal/feature/number_steps.go",
-		"internal/feature/number.go", // this file defines the value that replaces a null
-		"internal/feature/plan.go",   // this file computes a fingerprint that predates the list of steps
+		"internal/feature/number_transform.go", // this file defines the value that replaces a null
+		"internal/feature/plan.go",             // this file computes a fingerprint that predates the list of steps
 	}},
-	{"key of a job", "Parallelism", []string{"internal/spec/train.go", "trainer/owners.go"}},
+	{"key of a job", "Parallelism", []string{"internal/spec/train.go", "trainer/eligible_owners.go"}},
 }
 
 func TestAThingHasFewPlaces(t *testing.T) {

@@ -14,9 +14,9 @@ import (
 // Binary is the path of an executable.
 type Binary string
 
-// Program is a main package that the tests of one package share. Linking takes seconds, so it is built at most once,
+// SharedBinary is a main package that the tests of one package share. Linking takes seconds, so it is built at most once,
 // and only if a test asks for it. It is safe for concurrent use.
-type Program struct {
+type SharedBinary struct {
 	Package string // import path
 
 	once sync.Once
@@ -25,7 +25,7 @@ type Program struct {
 }
 
 // Binary returns the executable, and builds it at the first call. It fails the test if the build has failed.
-func (p *Program) Binary(t testing.TB) Binary {
+func (p *SharedBinary) Binary(t testing.TB) Binary {
 	t.Helper()
 	p.once.Do(func() {
 		p.dir, p.err = os.MkdirTemp("", "program")
@@ -39,10 +39,10 @@ func (p *Program) Binary(t testing.TB) Binary {
 	return Binary(p.path())
 }
 
-func (p *Program) path() string { return filepath.Join(p.dir, "program") }
+func (p *SharedBinary) path() string { return filepath.Join(p.dir, "program") }
 
 // Remove deletes the executable, if it was built. TestMain calls it after the last test.
-func (p *Program) Remove() {
+func (p *SharedBinary) Remove() {
 	_ = os.RemoveAll(p.dir) // a temporary file that remains does not fail the tests
 }
 

@@ -24,7 +24,7 @@ func NewNetwork(t testing.TB) *Network {
 }
 
 // Listen calls faultnet.Network.Listen, and fails the test on an error.
-func (n *Network) Listen(t testing.TB, host string, udp bool) faultnet.Port {
+func (n *Network) Listen(t testing.TB, host string, udp bool) faultnet.ForwardedPort {
 	t.Helper()
 	p, err := n.Network.Listen(host, udp)
 	if err != nil {

@@ -84,7 +84,7 @@ func TestCut(t *testing.T) {
 	n := NewNetwork(t)
 	far, near := n.Listen(t, "far", true), n.Listen(t, "near", true)
 	got := make(chan string, 10)
-	for _, p := range []faultnet.Port{far, near} {
+	for _, p := range []faultnet.ForwardedPort{far, near} {
 		l, err := net.Listen("tcp4", p.Inside)
 		if err != nil {
 			t.Fatal(err)
@@ -148,7 +148,7 @@ func TestCut(t *testing.T) {
 
 	// UDP packets that cross the cut are lost, and the others arrive.
 	beside := n.Listen(t, "far", true)
-	socket := func(p faultnet.Port) *net.UDPConn {
+	socket := func(p faultnet.ForwardedPort) *net.UDPConn {
 		a, err := net.ResolveUDPAddr("udp4", p.Inside)
 		if err != nil {
 			t.Fatal(err)

@@ -12,9 +12,9 @@ import (
 // of its partition k are in World.log[Partitions+k].
 const lateTopic = "late"
 
-// addLog adds a log with at least one row. It returns the log's number, and the offset at which the job starts reading
+// addPartitionLog adds a log with at least one row. It returns the log's number, and the offset at which the job starts reading
 // it.
-func (w *World) addLog(rows int) (log int, first int64) {
+func (w *World) addPartitionLog(rows int) (log int, first int64) {
 	rows = max(1, rows)
 	w.log = append(w.log, w.generateRows(rows))
 	w.broker.durable = append(w.broker.durable, int64(rows))
@@ -23,7 +23,7 @@ func (w *World) addLog(rows int) (log int, first int64) {
 
 // addLateTopicPartition adds a partition of lateTopic to the job.
 func (w *World) addLateTopicPartition(rows int) {
-	log, first := w.addLog(rows)
+	log, first := w.addPartitionLog(rows)
 	o := tidemill.Origin{Topic: lateTopic, Partition: log - w.cfg.Partitions, First: first}
 	if w.cfg.Bounded {
 		o.End = int64(len(w.log[log]))
@@ -38,7 +38,7 @@ func (w *World) addTopicPartition(rows int) {
 	if w.cfg.Bounded {
 		return
 	}
-	log, first := w.addLog(rows)
+	log, first := w.addPartitionLog(rows)
 	w.added = append(w.added, tidemill.Origin{Topic: topicName, Partition: len(w.topic), First: first})
 	w.topic = append(w.topic, log)
 	w.requestAddPartitions(w.added)
@@ -86,9 +86,9 @@ func (w *World) startOffset(partition int) int64 {
 	return w.records.asg.Origin(partition).First
 }
 
-// firstOfPart returns the first offset of a unit of work in an assignment (see order.PartMap). That is the start offset
+// firstOffsetOfPart returns the first offset of a unit of work in an assignment (see order.PartMap). That is the start offset
 // for a partition, and 0 for a lane, which is a share of the merged partitions.
-func firstOfPart(a *tidemill.Assignment, part int) int64 {
+func firstOffsetOfPart(a *tidemill.Assignment, part int) int64 {
 	if p := order.NewPartMap(a).Partition(part); p >= 0 {
 		return a.Origin(p).First
 	}

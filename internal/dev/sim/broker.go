@@ -62,8 +62,8 @@ func (b *broker) append(p int, key string, rows []uint64, lying bool) tidemill.R
 	return r
 }
 
-// sendEnds sends the end offsets of all logs to a worker. The message may be delayed or lost.
-func (b *broker) sendEnds(n *node) {
+// sendEndOffsets sends the end offsets of all logs to a worker. The message may be delayed or lost.
+func (b *broker) sendEndOffsets(n *node) {
 	log := b.w.nodes["log"]
 	if !log.up || log.pausedUntil > b.w.now {
 		return

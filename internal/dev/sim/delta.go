@@ -44,19 +44,19 @@ func (p *psNode) changedRows(whole bool) (deltaPart, error) {
 // deltaEvery is the delay between the end of one delta and the request for the next.
 const deltaEvery = 15 * ms
 
-// wantDelta requests a delta from the core, if deltas are enabled.
-func (t *trainerNode) wantDelta() {
+// requestDelta requests a delta from the core, if deltas are enabled.
+func (t *trainerNode) requestDelta() {
 	if t.w.cfg.Deltas && t.core != nil {
 		t.step(&trainercore.Event{Kind: trainercore.DeltaDue})
 	}
 }
 
-// deltaOver reports the outcome of a delta to the core, and schedules the next request.
-func (t *trainerNode) deltaOver(core *trainercore.Core, ev trainercore.Event) {
-	t.post(core, ev)
+// onDeltaDone reports the outcome of a delta to the core, and schedules the next request.
+func (t *trainerNode) onDeltaDone(core *trainercore.Core, ev trainercore.Event) {
+	t.postEventToCore(core, ev)
 	t.w.runOnNode(t.n, t.n.incarnation, deltaEvery, func() {
 		if t.core == core {
-			t.wantDelta()
+			t.requestDelta()
 		}
 	})
 }
@@ -79,12 +79,12 @@ func (t *trainerNode) takeDelta(core *trainercore.Core, e trainercore.Effect) {
 			}
 			if over = err != nil; over {
 				t.w.checks.missed++
-				t.deltaOver(core, trainercore.Event{Kind: trainercore.DeltaMissed, Number: e.Number})
+				t.onDeltaDone(core, trainercore.Event{Kind: trainercore.DeltaMissed, Number: e.Number})
 				return
 			}
 			if parts = append(parts, v.(deltaPart)); len(parts) == len(e.PS) {
 				t.w.checks.applyDelta(t.w, a.Generation, &e, parts)
-				t.deltaOver(core, trainercore.Event{Kind: trainercore.DeltaTaken, Number: e.Number})
+				t.onDeltaDone(core, trainercore.Event{Kind: trainercore.DeltaTaken, Number: e.Number})
 			}
 		})
 	}

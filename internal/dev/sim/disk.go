@@ -130,8 +130,8 @@ func (w *World) retryStore(n *node, active func() bool, how storeRunner, f func(
 	try()
 }
 
-// isRecord reports whether a blob is a record, which commits data, and not a data file that a record refers to.
-func isRecord(name string) bool { return strings.HasSuffix(name, ".json") }
+// isCommitRecord reports whether a blob is a record, which commits data, and not a data file that a record refers to.
+func isCommitRecord(name string) bool { return strings.HasSuffix(name, ".json") }
 
 var errNotFound = errors.New("no such object")
 
@@ -147,7 +147,7 @@ func (d *disk) put(name string, data []byte, create bool) error {
 	switch {
 	case d.full > 0:
 		return fmt.Errorf("write %s: %w", name, tidemill.ErrFull)
-	case d.partial > 0 && !isRecord(name):
+	case d.partial > 0 && !isCommitRecord(name):
 		return fmt.Errorf("write %s: %w", name, tidemill.ErrUnavailable)
 	}
 	if _, ok := d.objects[name]; ok && create {

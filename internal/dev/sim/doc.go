@@ -6,7 +6,7 @@
 // snapshot's rounds serially and compares every value. A job whose spec has edition 3 merges its topic's partitions
 // into one log and sums the gradients of a round. Its recorded row order must lead from one cut to the next and must
 // sort the backlog by time. Its result must equal that of a topic with one partition. With several
-// lanes at staleness 0, it also keeps pages that the lanes share (pages.go).
+// lanes at staleness 0, it also keeps pages that the lanes share (window_pages.go).
 //
 // The simulation runs this production code:
 //   - the step cores of worker, ps and trainer, which hold all protocol state

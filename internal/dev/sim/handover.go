@@ -10,9 +10,9 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// shardCopy is the data that one parameter server sends to another when a shard moves: the whole shard, or its changed
+// shardTransfer is the data that one parameter server sends to another when a shard moves: the whole shard, or its changed
 // rows.
-type shardCopy struct {
+type shardTransfer struct {
 	copy   uint64
 	whole  bool
 	shard  shard
@@ -21,16 +21,16 @@ type shardCopy struct {
 }
 
 // merge copies the rows of h into s.
-func (s shard) merge(h shardCopy) {
+func (s shard) merge(h shardTransfer) {
 	maps.Copy(s.count, h.shard.count)
 	maps.Copy(s.value, h.shard.value)
 }
 
 // exportShard returns a copy of a shard for the server that takes it over: the whole shard, or the rows changed since the
 // previous copy. It carries out the effects pscore.Give and pscore.GiveRest.
-func (p *psNode) exportShard(e pscore.Effect) shardCopy {
+func (p *psNode) exportShard(e pscore.Effect) shardTransfer {
 	s := p.shards[e.Shard]
-	h := shardCopy{copy: e.Copy, whole: e.Whole, ledger: e.Ledger}
+	h := shardTransfer{copy: e.Copy, whole: e.Whole, ledger: e.Ledger}
 	if e.Whole {
 		h.shard = s.clone()
 	} else {
@@ -46,8 +46,8 @@ func (p *psNode) exportShard(e pscore.Effect) shardCopy {
 	return h
 }
 
-// fetch copies a shard from its current owner. It carries out the effects pscore.Fetch and pscore.FetchRest.
-func (p *psNode) fetch(e pscore.Effect) {
+// fetchShard copies a shard from its current owner. It carries out the effects pscore.Fetch and pscore.FetchRest.
+func (p *psNode) fetchShard(e pscore.Effect) {
 	a := p.asg
 	req := pscore.Event{Kind: pscore.Copy, Generation: a.Generation, Routes: a.Routes(), Shard: e.Shard, Copy: e.Copy, Round: e.Round, Cut: e.Cut}
 	done := pscore.Event{Kind: pscore.Fetched, ID: e.ID, Shard: e.Shard, Copy: e.Copy}
@@ -68,7 +68,7 @@ func (p *psNode) fetch(e pscore.Effect) {
 			n.ps.handle(req, nil, answer)
 		}, func(v any, err error) {
 			done.Err = err
-			if h, ok := v.(shardCopy); ok && err == nil {
+			if h, ok := v.(shardTransfer); ok && err == nil {
 				into.merge(h)
 				p.stored[e.Shard] = h.since
 				done.Copy, done.Ledger, req.Copy = h.copy, h.ledger, h.copy
@@ -113,23 +113,23 @@ func (t *trainerNode) requestShardMove(core *trainercore.Core, e trainercore.Eff
 			}
 			if err != nil {
 				t.w.tracef("shard %d does not move to %s: %v", e.Shard, e.Member, err)
-				t.post(core, trainercore.Event{Kind: trainercore.Unmoved, Number: e.Number})
+				t.postEventToCore(core, trainercore.Event{Kind: trainercore.Unmoved, Number: e.Number})
 				return
 			}
-			t.post(core, done)
+			t.postEventToCore(core, done)
 		})
 	}
 	try()
 }
 
-// install makes a received shard one of this parameter server's own.
-func (p *psNode) install(e pscore.Effect) {
+// installShard makes a received shard one of this parameter server's own.
+func (p *psNode) installShard(e pscore.Effect) {
 	if len(p.shards) == 0 {
 		p.watch.resetOffsets(p, p.asg.Generation, p.core.Cut())
 	}
 	p.shards[e.Shard], p.since[e.Shard] = p.arriving[e.Shard], p.stored[e.Shard]
 	if e.Whole || p.since[e.Shard] == nil {
-		p.since[e.Shard] = newSince()
+		p.since[e.Shard] = newChangeTracker()
 	}
 	delete(p.arriving, e.Shard)
 	delete(p.stored, e.Shard)
@@ -167,7 +167,7 @@ func (w *World) drain(n *node, polls int, back func()) {
 		})
 		return
 	}
-	if t := n.trainer; t != nil && polls > 0 && t.awaitsLastCut(s, func() { w.drain(n, polls-1, back) }) {
+	if t := n.trainer; t != nil && polls > 0 && t.requestFinalSnapshot(s, func() { w.drain(n, polls-1, back) }) {
 		return
 	}
 	w.tracef("%s goes, drained %v", n.id(), !owns)

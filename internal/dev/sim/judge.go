@@ -33,7 +33,7 @@ type simJudge struct {
 	scoring  bool
 }
 
-func newValidator(t *trainerNode) *simJudge {
+func newSimJudge(t *trainerNode) *simJudge {
 	v := &simJudge{t: t, next: 1, offered: map[int64]bool{}, examples: map[int64]int64{}}
 	v.enqueue(v.recoverGateState)
 	left := t.left
@@ -44,7 +44,7 @@ func newValidator(t *trainerNode) *simJudge {
 	return v
 }
 
-func (v *simJudge) active() bool { return v.t.val == v }
+func (v *simJudge) isCurrentJudge() bool { return v.t.val == v }
 
 // enqueue runs f after all previously queued functions.
 func (v *simJudge) enqueue(f func(done func())) {
@@ -63,14 +63,14 @@ func (v *simJudge) runNext() {
 	f := v.queue[0]
 	v.queue, v.busy = v.queue[1:], true
 	f(func() {
-		if v.active() {
+		if v.isCurrentJudge() {
 			v.runNext()
 		}
 	})
 }
 
 func (v *simJudge) accessStore(f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
-	v.t.w.retryStore(v.t.n, v.active, v.t.w.accessStore, f, done)
+	v.t.w.retryStore(v.t.n, v.isCurrentJudge, v.t.w.accessStore, f, done)
 }
 
 // restart abandons this validator after an error. A new validator later recovers its state from the store.
@@ -81,7 +81,7 @@ func (v *simJudge) restart(err error) {
 	t := v.t
 	t.w.runOnNode(t.n, t.n.incarnation, leaseTTL/3, func() {
 		if t.val == nil && t.leads && (t.core != nil || final) {
-			t.val = newValidator(t)
+			t.val = newSimJudge(t)
 			if final {
 				t.val.offerFinalSnapshot()
 				t.val.endSnapshots()
@@ -98,7 +98,7 @@ func (v *simJudge) appendFenceRecord(then func(rec *tidemill.Champion)) {
 	v.accessStore(func(ctx context.Context, b *blob.Bucket) error {
 		chain, err := registry.ChampionChain(b, modelName)
 		if err == nil {
-			last, rec, err = registry.LastChampion(ctx, chain)
+			last, rec, err = registry.LastChampionRecord(ctx, chain)
 		}
 		return err
 	}, func(err error) {
@@ -112,7 +112,7 @@ func (v *simJudge) appendFenceRecord(then func(rec *tidemill.Champion)) {
 				return err
 			}
 			return registry.AppendChampion(ctx, chain, tidemill.Champion{
-				Model: modelName, Seq: last + 1, Fence: last, Since: registry.FencesAfterChampion(rec), Kind: registry.ChampionFence, By: v.t.n.id(),
+				Model: modelName, Seq: last + 1, Fence: last, Since: registry.FirstFenceAfterChampion(rec), Kind: registry.ChampionFence, By: v.t.n.id(),
 			})
 		}, func(err error) {
 			switch {
@@ -194,7 +194,7 @@ func (v *simJudge) recoverGateState(done func()) {
 				done()
 			}
 			if rec != nil && cfg.Champion.Version == 0 {
-				v.fallBack(rec, present)
+				v.replaceDamagedChampion(rec, present)
 				return
 			}
 			present()
@@ -202,9 +202,9 @@ func (v *simJudge) recoverGateState(done func()) {
 	})
 }
 
-// fallBack is called if the version that rec names as serving is damaged. It rolls back to the newest intact version
+// replaceDamagedChampion is called if the version that rec names as serving is damaged. It rolls back to the newest intact version
 // that served earlier.
-func (v *simJudge) fallBack(rec *tidemill.Champion, then func()) {
+func (v *simJudge) replaceDamagedChampion(rec *tidemill.Champion, then func()) {
 	var found *tidemill.Version
 	v.accessStore(func(ctx context.Context, b *blob.Bucket) error {
 		found = nil
@@ -287,7 +287,7 @@ func (v *simJudge) offerSnapshot(m *snapshot.Manifest, done func()) {
 	var read *snapshot.VersionFiles
 	var rerr error
 	v.accessStore(func(ctx context.Context, b *blob.Bucket) error {
-		shards, err := readParts(ctx, b, m.Parts, v.t.w.cfg.Shards, allShards)
+		shards, err := readSnapshotParts(ctx, b, m.Parts, v.t.w.cfg.Shards, allShards)
 		if err != nil {
 			return err
 		}
@@ -308,7 +308,7 @@ func (v *simJudge) offerSnapshot(m *snapshot.Manifest, done func()) {
 		err = snapshot.WriteVersion(ctx, b, files)
 		if errors.Is(err, tidemill.ErrExists) {
 			// An earlier attempt may have succeeded although its reply was lost.
-			was, rerr := registry.ReadVersionRecord(ctx, b, modelName, number)
+			was, rerr := registry.ReadVersionMetadata(ctx, b, modelName, number)
 			if taken = rerr != nil || was.Snapshot != m.Number || was.Digest != m.Digest.String(); taken {
 				return nil
 			}
@@ -325,7 +325,7 @@ func (v *simJudge) offerSnapshot(m *snapshot.Manifest, done func()) {
 		case err != nil:
 			v.t.w.tracef("%s: snapshot %d could not be made a candidate: %v", v.t.n.id(), m.Number, err)
 			if errors.Is(err, tidemill.ErrCorrupt) {
-				v.t.post(v.t.core, trainercore.Event{Kind: trainercore.Damaged, Number: m.Number})
+				v.t.postEventToCore(v.t.core, trainercore.Event{Kind: trainercore.Damaged, Number: m.Number})
 			}
 			done()
 		default:
@@ -448,7 +448,7 @@ func (v *simJudge) promote(by, why string, answer func(any, error)) {
 
 // scheduleEvaluation schedules the evaluation of the candidate versions on the next rows, as long as the gate needs more rows.
 func (v *simJudge) scheduleEvaluation() {
-	if v.scoring || !v.active() || v.book == nil {
+	if v.scoring || !v.isCurrentJudge() || v.book == nil {
 		return
 	}
 	if len(v.book.Wants()) == 0 && !v.final {
@@ -457,7 +457,7 @@ func (v *simJudge) scheduleEvaluation() {
 	v.scoring = true
 	v.t.w.runOnNode(v.t.n, v.t.n.incarnation, 5*ms+v.t.w.messageDelay(), func() {
 		v.scoring = false
-		if !v.active() || v.busy {
+		if !v.isCurrentJudge() || v.busy {
 			return
 		}
 		v.enqueue(func(done func()) { v.scoreSome(done) })
@@ -520,7 +520,7 @@ func (v *simJudge) endIdleStep() {
 	}
 	if len(v.book.Wants()) > 0 {
 		v.t.w.runOnNode(v.t.n, v.t.n.incarnation, watchEvery, func() {
-			if v.active() && !v.busy {
+			if v.isCurrentJudge() && !v.busy {
 				v.scheduleEvaluation()
 			}
 		})

@@ -25,9 +25,9 @@ type laneRun struct {
 	share order.LaneShare
 }
 
-// add appends the rows that the trainer has granted to the lane, unless the lane already has them or an earlier grant
+// addGrantedRows appends the rows that the trainer has granted to the lane, unless the lane already has them or an earlier grant
 // was lost. The argument done is the offset below which the lane has trained all rows.
-func (l *lane) add(g *wire.Grant, done int64) error {
+func (l *lane) addGrantedRows(g *wire.Grant, done int64) error {
 	part, _ := g.Run.Part(l.number)
 	run := laneRun{tidemill.Range{First: part.First, Next: part.First + g.Run.Count*part.Step}, g.Order, order.LaneShareOf(&g.Run, l.number, l.parts.Lanes)}
 	if g.Order.Rows != g.Run.Count*run.share.Every || len(g.Order.From) > len(l.parts.Topic) {

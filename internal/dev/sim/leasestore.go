@@ -23,7 +23,7 @@ type lease struct {
 	until int64 // expiry time, on the store's clock
 }
 
-func newKV(w *World) *leaseStore {
+func newLeaseStore(w *World) *leaseStore {
 	return &leaseStore{w: w, leases: map[string]lease{}, other: map[string]string{}}
 }
 
@@ -123,7 +123,7 @@ type session struct {
 // valid reports whether the lease is still held according to the holder's own clock.
 func (s *session) valid() bool { return s.deadline > 0 && s.n.localTime(s.w) < s.deadline && !s.over }
 
-func (s *session) later(d int64, f func()) {
+func (s *session) runAfter(d int64, f func()) {
 	s.w.runOnNode(s.n, s.n.incarnation, d, func() {
 		if !s.over {
 			f()
@@ -145,9 +145,9 @@ func (s *session) acquire() {
 			s.held()
 			s.renew(leaseRenew)
 		case errors.Is(err, tidemill.ErrExists):
-			s.later(leaseRenew/2, s.acquire)
+			s.runAfter(leaseRenew/2, s.acquire)
 		default:
-			s.later(leaseRenew/2, s.acquire)
+			s.runAfter(leaseRenew/2, s.acquire)
 		}
 	})
 }
@@ -165,7 +165,7 @@ func (s *session) renew(d int64) {
 	left := s.deadline - s.n.localTime(s.w)
 	s.turn++
 	turn := s.turn
-	s.later(max(0, min(d, left)), func() {
+	s.runAfter(max(0, min(d, left)), func() {
 		if turn != s.turn {
 			return
 		}
@@ -242,7 +242,7 @@ func (w *World) notifyWatchers() {
 		w.runOnNode(n, n.incarnation, w.messageDelay(), func() { n.serving.pollChampion() })
 	}
 	for _, n := range w.runningNodes("w") {
-		w.broker.sendEnds(n)
+		w.broker.sendEndOffsets(n)
 	}
 	w.after(watchEvery, w.notifyWatchers)
 }

@@ -63,7 +63,7 @@ func (w *World) call(from *node, to, kind string, serve func(n *node, answer fun
 			}
 		})
 	}
-	w.after(w.timeout(kind), func() { finish(nil, fmt.Errorf("no answer: %w", tidemill.ErrUnavailable)) })
+	w.after(w.replyTimeout(kind), func() { finish(nil, fmt.Errorf("no answer: %w", tidemill.ErrUnavailable)) })
 	dst, dstIncarnation := w.lookupMember(to)
 	if dst == nil {
 		return
@@ -88,8 +88,8 @@ func (w *World) call(from *node, to, kind string, serve func(n *node, answer fun
 	}
 }
 
-// timeout returns how long a caller waits for a reply. Snapshot and store requests get more time.
-func (w *World) timeout(kind string) int64 {
+// replyTimeout returns how long a caller waits for a reply. Snapshot and store requests get more time.
+func (w *World) replyTimeout(kind string) int64 {
 	if strings.HasPrefix(kind, "snapshot") || kind == "store" {
 		return 10 * rpcLimit
 	}

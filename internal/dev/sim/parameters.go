@@ -52,8 +52,8 @@ func (u gradientSum) add(ids []uint64, grad uint64) {
 	}
 }
 
-// step takes an optimizer step on one row. It is not linear, so one step on a sum differs from a step on each term.
-func (s shard) step(id uint64, u rowUpdate) {
+// optimizerStep takes an optimizer step on one row. It is not linear, so one step on a sum differs from a step on each term.
+func (s shard) optimizerStep(id uint64, u rowUpdate) {
 	s.count[id] += u.count
 	s.value[id] = tidemill.Mix(s.value[id] + u.grad)
 }

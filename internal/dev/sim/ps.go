@@ -34,7 +34,7 @@ type psNode struct {
 	calls     map[uint64]*psCall
 	sum       gradientSum // the sum of the pushes since the last optimizer step
 	fault     error       // restore error, returned for every request of the generation in which it occurred
-	watch     psWatch
+	watch     psBatchTracker
 }
 
 type psCall struct {
@@ -43,7 +43,7 @@ type psCall struct {
 	ids    []uint64
 }
 
-type psMark struct {
+type psSnapshotCapture struct {
 	shards   map[int]shardCapture
 	examples int64
 	attempt  int64
@@ -54,13 +54,13 @@ type gradient struct {
 	ids        []uint64
 	grad       uint64
 	generation uint64
-	pages      pages
+	pages      windowPages
 }
 
 // pullReply holds a hash of the pulled parameters, and the pages of the pulled rows.
 type pullReply struct {
 	sum   uint64
-	pages pages
+	pages windowPages
 }
 
 func newPSNode(w *World, n *node) *psNode {
@@ -105,7 +105,7 @@ func (p *psNode) step(ev *pscore.Event) {
 		case pscore.Restore:
 			p.fault = nil
 			if slices.ContainsFunc(p.asg.Shards, func(o tidemill.Owner) bool { return o.Member == p.n.id() }) {
-				p.restore(p.asg)
+				p.restoreShards(p.asg)
 			} else {
 				p.shards, p.since = map[int]shard{}, map[int]*changeTracker{}
 			}
@@ -114,17 +114,17 @@ func (p *psNode) step(ev *pscore.Event) {
 			p.watch.onPushApplied(p, &e, g)
 			p.sum.add(g.ids, g.grad)
 			for id, value := range g.pages {
-				p.updateRow(id, func(s shard) { s.store(id, value) })
+				p.updateRow(id, func(s shard) { s.storeWindowPage(id, value) })
 			}
 			if !e.More || !edition.SummedRounds.In(p.asg.Spec.Rules) {
 				p.optimizerStep()
 			}
 		case pscore.Fetch, pscore.FetchRest:
-			p.fetch(e)
+			p.fetchShard(e)
 		case pscore.Discard:
 			delete(p.arriving, e.Shard)
 		case pscore.Install:
-			p.install(e)
+			p.installShard(e)
 		case pscore.Drop:
 			delete(p.shards, e.Shard)
 			delete(p.since, e.Shard)
@@ -150,7 +150,7 @@ func (p *psNode) step(ev *pscore.Event) {
 						sum += s.paramHash(id)
 					}
 				}
-				c.answer(pullReply{sum, pagesIn(c.ids, p.shardOf)}, nil)
+				c.answer(pullReply{sum, windowPagesOfRows(c.ids, p.shardOf)}, nil)
 			case pscore.Accept:
 				if c.ev.Kind == pscore.Push {
 					p.watch.onPushAccepted(p, &c.ev)
@@ -170,7 +170,7 @@ func (p *psNode) step(ev *pscore.Event) {
 				c.answer(d, nil)
 			case pscore.Capture:
 				p.watch.onCapture(p, &c.ev)
-				m := psMark{map[int]shardCapture{}, p.core.Examples(), e.Attempt}
+				m := psSnapshotCapture{map[int]shardCapture{}, p.core.Examples(), e.Attempt}
 				for i, s := range p.shards {
 					p.since[i].resolveCapture(e.Base)
 					m.shards[i] = p.since[i].capture(s)
@@ -190,7 +190,7 @@ func (p *psNode) shardOf(id uint64) (shard, bool) {
 // optimizerStep takes one optimizer step on the summed pushes.
 func (p *psNode) optimizerStep() {
 	for id, u := range p.sum {
-		p.updateRow(id, func(s shard) { s.step(id, u) })
+		p.updateRow(id, func(s shard) { s.optimizerStep(id, u) })
 	}
 	clear(p.sum)
 }
@@ -210,8 +210,8 @@ func (p *psNode) updateRow(id uint64, f func(shard)) {
 	}
 }
 
-// restore loads this member's shards from the assignment's snapshot, unless a newer generation begins in the meantime.
-func (p *psNode) restore(a tidemill.Assignment) {
+// restoreShards loads this member's shards from the assignment's snapshot, unless a newer generation begins in the meantime.
+func (p *psNode) restoreShards(a tidemill.Assignment) {
 	active := func() bool {
 		g, ready := p.core.Generation()
 		return p.n.ps == p && g == a.Generation && !ready
@@ -233,7 +233,7 @@ func (p *psNode) restore(a tidemill.Assignment) {
 			return err
 		}
 		parts = m.Parts
-		shards, err = readParts(ctx, b, m.Parts, len(a.Shards), mine)
+		shards, err = readSnapshotParts(ctx, b, m.Parts, len(a.Shards), mine)
 		return err
 	}, func(err error) {
 		if err != nil {
@@ -244,13 +244,13 @@ func (p *psNode) restore(a tidemill.Assignment) {
 		clear(p.deltaRows)
 		for i := range shards {
 			if mine(i) {
-				p.shards[i], p.since[i] = shards[i], newSince()
+				p.shards[i], p.since[i] = shards[i], newChangeTracker()
 			}
 		}
 		for _, part := range parts {
 			for _, i := range part.Shards {
 				if mine(i) {
-					p.since[i] = loadedFrom(part.Base(i, tableName))
+					p.since[i] = trackerForLoadedShard(part.Base(i, tableName))
 				}
 			}
 		}
@@ -284,7 +284,7 @@ func (p *psNode) captureShards(ev pscore.Event, number int64, marked func(), ans
 			answer(nil, err)
 			return
 		}
-		m := v.(psMark)
+		m := v.(psSnapshotCapture)
 		marked()
 		if !p.n.holdsLease() {
 			answer(nil, fmt.Errorf("ps: this process has lost its session lease: %w", tidemill.ErrFenced))
@@ -299,7 +299,7 @@ func (p *psNode) captureShards(ev pscore.Event, number int64, marked func(), ans
 		}
 		var part snapshot.Part
 		p.w.accessStore(p.n, func(ctx context.Context, b *blob.Bucket) (err error) {
-			part, err = writePart(ctx, b, prefix, m.shards)
+			part, err = writeSnapshotPart(ctx, b, prefix, m.shards)
 			return err
 		}, func(err error) {
 			if errors.Is(err, tidemill.ErrUnavailable) {

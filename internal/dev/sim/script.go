@@ -76,7 +76,7 @@ func (s *Script) RunLine(line string) (transcript []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		w.apply(o)
+		w.applyOp(o)
 	}
 	return s.transcript, w.err
 }

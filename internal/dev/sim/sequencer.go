@@ -114,7 +114,7 @@ func (s *sequencer) fetch(p int) {
 	s.reading[p] = true
 	w.broker.read(s.t.n, w.topic[p], piece, s.isRunning, func(_ []uint64, err error) {
 		if err != nil {
-			s.t.post(s.core, trainercore.Event{Kind: trainercore.Stop, Final: tidemill.JobFailed, Reason: err.Error()})
+			s.t.postEventToCore(s.core, trainercore.Event{Kind: trainercore.Stop, Final: tidemill.JobFailed, Reason: err.Error()})
 			return
 		}
 		var rows []order.Row

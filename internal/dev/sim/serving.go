@@ -33,7 +33,7 @@ func (s *servingNode) pollChampion() {
 	s.w.accessStore(s.n, func(ctx context.Context, b *blob.Bucket) error {
 		chain, err := registry.ChampionChain(b, modelName)
 		if err == nil {
-			_, rec, err = registry.LastChampion(ctx, chain)
+			_, rec, err = registry.LastChampionRecord(ctx, chain)
 		}
 		return err
 	}, func(err error) {

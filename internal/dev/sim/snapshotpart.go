@@ -35,10 +35,10 @@ type unconfirmedCapture struct {
 	done  bool // true once the capture has been written
 }
 
-func newSince() *changeTracker { return &changeTracker{rows: map[uint64]bool{}} }
+func newChangeTracker() *changeTracker { return &changeTracker{rows: map[uint64]bool{}} }
 
-// loadedFrom returns the tracking state of a shard that was just loaded from a committed snapshot.
-func loadedFrom(base []snapshot.Blob) *changeTracker {
+// trackerForLoadedShard returns the tracking state of a shard that was just loaded from a committed snapshot.
+func trackerForLoadedShard(base []snapshot.Blob) *changeTracker {
 	return &changeTracker{rows: map[uint64]bool{}, base: base, known: true}
 }
 
@@ -60,7 +60,7 @@ func (s *changeTracker) resolveCapture(base pscore.Base) {
 	s.tried = nil
 	switch {
 	case base == pscore.NoBase, base == pscore.LastBase && t != nil && !t.done:
-		*s = *newSince()
+		*s = *newChangeTracker()
 	case t == nil:
 	case base == pscore.LastBase:
 		s.base, s.known = t.wrote, true
@@ -136,10 +136,10 @@ func decodePart(b []byte, out []shard, want func(int) bool) error {
 	return nil
 }
 
-// writePart models snapshot.WritePart. It stores the changed rows of shards under prefix, as a layer on top of the
+// writeSnapshotPart models snapshot.WritePart. It stores the changed rows of shards under prefix, as a layer on top of the
 // earlier blobs. The production code decides which shards are written in full. An existing blob with the same name and
 // bytes counts as written.
-func writePart(ctx context.Context, b *blob.Bucket, prefix string, shards map[int]shardCapture) (snapshot.Part, error) {
+func writeSnapshotPart(ctx context.Context, b *blob.Bucket, prefix string, shards map[int]shardCapture) (snapshot.Part, error) {
 	p := snapshot.Part{Shards: sortedKeys(shards)}
 	var in []snapshot.CompactionStats
 	for _, i := range p.Shards {
@@ -162,7 +162,7 @@ func writePart(ctx context.Context, b *blob.Bucket, prefix string, shards map[in
 		if whole {
 			ids = sortedKeys(shards[c.Shard].shard.count)
 		} else {
-			p.Blobs = snapshot.KeepBlobs(p.Blobs, c.Base, c.Shard)
+			p.Blobs = snapshot.AppendReusedBlobs(p.Blobs, c.Base, c.Shard)
 		}
 		if len(ids) > 0 {
 			rows[c.Shard] = ids
@@ -174,7 +174,7 @@ func writePart(ctx context.Context, b *blob.Bucket, prefix string, shards map[in
 		data := encodePart(shards, rows)
 		sum := sha256.Sum256(data)
 		own.Bytes, own.SHA256 = int64(len(data)), hex.EncodeToString(sum[:])
-		if err := writeOnce(ctx, b, own.Name, data); err != nil {
+		if err := createBlobOnce(ctx, b, own.Name, data); err != nil {
 			return snapshot.Part{}, err
 		}
 		p.Blobs = append(p.Blobs, own)
@@ -186,8 +186,8 @@ func writePart(ctx context.Context, b *blob.Bucket, prefix string, shards map[in
 // tableName is the name of the counting job's only table.
 const tableName = "counts"
 
-// writeOnce creates a blob. It also succeeds if the blob already exists with the same contents.
-func writeOnce(ctx context.Context, b *blob.Bucket, name string, data []byte) error {
+// createBlobOnce creates a blob. It also succeeds if the blob already exists with the same contents.
+func createBlobOnce(ctx context.Context, b *blob.Bucket, name string, data []byte) error {
 	err := b.WriteAll(ctx, name, data, &blob.WriterOptions{ContentType: "application/octet-stream", IfNotExist: true})
 	if err == nil {
 		return nil
@@ -211,9 +211,9 @@ func digestOf(s shard) (d snapshot.Digest) {
 	return d
 }
 
-// readParts reads the wanted shards of a snapshot, like snapshot.ReadParts and the parameter servers. It verifies the
+// readSnapshotParts reads the wanted shards of a snapshot, like snapshot.ReadParts and the parameter servers. It verifies the
 // hash of every blob first. Later layers override earlier ones, and each shard must match its digest in the manifest.
-func readParts(ctx context.Context, b *blob.Bucket, parts []snapshot.Part, n int, want func(int) bool) ([]shard, error) {
+func readSnapshotParts(ctx context.Context, b *blob.Bucket, parts []snapshot.Part, n int, want func(int) bool) ([]shard, error) {
 	out := emptyShards(n)
 	for _, p := range parts {
 		for _, info := range p.Blobs {

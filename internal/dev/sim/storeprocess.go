@@ -95,15 +95,15 @@ func (p *storeProcess) NewRangeReader(ctx context.Context, name string, offset, 
 
 // NewTypedWriter implements driver.Bucket.
 func (p *storeProcess) NewTypedWriter(ctx context.Context, name, _ string, opts *driver.WriterOptions) (driver.Writer, error) {
-	return &processWriter{diskWriter{ctx: ctx, d: p.disk, name: name, create: opts.IfNotExist}, p}, nil
+	return &storeProcessWriter{diskWriter{ctx: ctx, d: p.disk, name: name, create: opts.IfNotExist}, p}, nil
 }
 
-type processWriter struct {
+type storeProcessWriter struct {
 	diskWriter
 	p *storeProcess
 }
 
-func (w *processWriter) Close() error { return w.p.access(w.diskWriter.Close) }
+func (w *storeProcessWriter) Close() error { return w.p.access(w.diskWriter.Close) }
 
 // Delete implements driver.Bucket.
 func (p *storeProcess) Delete(ctx context.Context, name string, opts *driver.DeleteOptions) error {

@@ -47,8 +47,8 @@ type trainerNode struct {
 
 func newTrainerNode(w *World, n *node) *trainerNode { return &trainerNode{w: w, n: n} }
 
-// elect tries to acquire the leader's lease until it succeeds.
-func (t *trainerNode) elect() {
+// campaignForLeader tries to acquire the leader's lease until it succeeds.
+func (t *trainerNode) campaignForLeader() {
 	s := &session{w: t.w, n: t.n, key: "leader", value: t.n.id()}
 	s.held = func() {
 		t.w.tracef("%s leads", t.n.id())
@@ -58,7 +58,7 @@ func (t *trainerNode) elect() {
 		t.w.tracef("%s no longer leads", t.n.id())
 		t.resign()
 		if t.n.trainer == t {
-			t.elect()
+			t.campaignForLeader()
 		}
 	}
 	t.election = s
@@ -96,7 +96,7 @@ func (t *trainerNode) onWatchUpdate(workers map[string]int, pss []string, leavin
 	}
 	t.step(t.membersEvent()) // the real trainer also reports the members at every lease renewal
 	t.reportShardLoad()
-	t.wantDelta()
+	t.requestDelta()
 }
 
 // takeOver starts running the job from its record once the store has confirmed the lease. Any later leader then writes
@@ -117,7 +117,7 @@ func (t *trainerNode) takeOver() {
 		case !tidemill.JobOver(rec.asg.State):
 			t.lead(rec)
 		case t.val == nil:
-			t.val = newValidator(t)
+			t.val = newSimJudge(t)
 			t.val.offerFinalSnapshot()
 			t.val.endSnapshots()
 		}
@@ -141,15 +141,15 @@ func (t *trainerNode) lead(rec assignmentRecord) {
 		Partitions: t.w.cfg.Partitions, Shards: t.w.cfg.Shards, End: a.Spec.Train.End, Proofs: []int64{a.Proof},
 	})
 	t.parts = map[int64]map[string]snapshotReply{}
-	t.val = newValidator(t)
+	t.val = newSimJudge(t)
 	a.Leader = tidemill.Member{ID: t.n.id()}
 	a.Partitions, a.Shards, a.Origins = slices.Clone(a.Partitions), slices.Clone(a.Shards), slices.Clone(a.Origins)
 	t.step(&trainercore.Event{Kind: trainercore.Lead, Assignment: a})
 	t.step(t.membersEvent())
 }
 
-// post sends an event to the given state machine, unless the trainer has replaced it in the meantime.
-func (t *trainerNode) post(core *trainercore.Core, ev trainercore.Event) {
+// postEventToCore sends an event to the given state machine, unless the trainer has replaced it in the meantime.
+func (t *trainerNode) postEventToCore(core *trainercore.Core, ev trainercore.Event) {
 	t.w.runOnNode(t.n, t.n.incarnation, 0, func() {
 		if t.core == core {
 			t.step(&ev)
@@ -223,7 +223,7 @@ func (t *trainerNode) step(ev *trainercore.Event) {
 			t.takeDelta(core, e)
 		case trainercore.Commit:
 			m := t.buildManifest(core, &e)
-			t.enqueue(func(done func()) { t.commit(core, m, e.Order, done) })
+			t.enqueue(func(done func()) { t.commitSnapshot(core, m, e.Order, done) })
 		case trainercore.Depose:
 			t.w.tracef("%s is deposed", t.n.id())
 			t.resign()
@@ -270,11 +270,11 @@ func (t *trainerNode) appendFenceRecord(core *trainercore.Core, generation uint6
 				f.Generation = max(f.Generation, top.Fence.Generation)
 			}
 		}
-		f.Fence = &snapshot.Fence{Generation: f.Generation + 1, Holder: t.n.id(), Since: snapshot.FencesAfter(m)}
+		f.Fence = &snapshot.Fence{Generation: f.Generation + 1, Holder: t.n.id(), Since: snapshot.FirstFenceAfter(m)}
 		return nil
 	}, func(err error) {
 		if err != nil {
-			t.post(core, trainercore.Event{Kind: trainercore.Stop, Final: tidemill.JobFailed, Reason: err.Error()})
+			t.postEventToCore(core, trainercore.Event{Kind: trainercore.Stop, Final: tidemill.JobFailed, Reason: err.Error()})
 			done()
 			return
 		}
@@ -286,7 +286,7 @@ func (t *trainerNode) appendFenceRecord(core *trainercore.Core, generation uint6
 				return
 			}
 			if errors.Is(err, tidemill.ErrCorrupt) { // the store has lost a record that was readable a moment ago
-				t.post(core, trainercore.Event{Kind: trainercore.Stop, Final: tidemill.JobFailed, Reason: err.Error()})
+				t.postEventToCore(core, trainercore.Event{Kind: trainercore.Stop, Final: tidemill.JobFailed, Reason: err.Error()})
 				done()
 				return
 			}
@@ -303,7 +303,7 @@ func (t *trainerNode) appendFenceRecord(core *trainercore.Core, generation uint6
 					t.val.queueSnapshot(last)
 				}
 			}
-			t.post(core, trainercore.Event{Kind: trainercore.Recovered, Number: f.Number + 1, Assignment: from})
+			t.postEventToCore(core, trainercore.Event{Kind: trainercore.Recovered, Number: f.Number + 1, Assignment: from})
 			t.collectGarbage()
 			done()
 		})
@@ -329,15 +329,15 @@ func (t *trainerNode) writeAssignment(core *trainercore.Core, a tidemill.Assignm
 		switch {
 		case err == nil:
 			t.rev = v.(uint64)
-			t.post(core, trainercore.Event{Kind: trainercore.Assigned})
+			t.postEventToCore(core, trainercore.Event{Kind: trainercore.Assigned})
 			done()
 		case errors.Is(err, tidemill.ErrConflict):
 			// An earlier attempt may have succeeded although its reply was lost.
 			if reflect.DeepEqual(w.records.asg, a) {
 				t.rev = w.records.rev
-				t.post(core, trainercore.Event{Kind: trainercore.Assigned})
+				t.postEventToCore(core, trainercore.Event{Kind: trainercore.Assigned})
 			} else {
-				t.post(core, trainercore.Event{Kind: trainercore.NotAssigned})
+				t.postEventToCore(core, trainercore.Event{Kind: trainercore.NotAssigned})
 			}
 			done()
 		default:
@@ -396,7 +396,7 @@ func (t *trainerNode) requestSnapshotPart(core *trainercore.Core, id string, e t
 		}
 		n.ps.captureShards(ev, e.Number, func() {
 			t.w.send(n, me, "snapshot", func(*node) {
-				t.post(core, trainercore.Event{Kind: trainercore.Marked, Number: e.Number, Member: id})
+				t.postEventToCore(core, trainercore.Event{Kind: trainercore.Marked, Number: e.Number, Member: id})
 			})
 		}, answer)
 	}, func(v any, err error) {
@@ -408,7 +408,7 @@ func (t *trainerNode) requestSnapshotPart(core *trainercore.Core, id string, e t
 			if parts := t.parts[e.Number]; parts != nil {
 				parts[id] = v.(snapshotReply)
 			}
-			t.post(core, trainercore.Event{Kind: trainercore.Written, Number: e.Number, Member: id})
+			t.postEventToCore(core, trainercore.Event{Kind: trainercore.Written, Number: e.Number, Member: id})
 		case errors.Is(err, tidemill.ErrUnavailable) || errors.Is(err, tidemill.ErrNotReady):
 			t.w.runOnNode(t.n, t.n.incarnation, 20*ms, func() {
 				if t.core == core && core.Assignment().Generation == gen && slices.Contains(t.pss, id) {
@@ -417,7 +417,7 @@ func (t *trainerNode) requestSnapshotPart(core *trainercore.Core, id string, e t
 			})
 		default:
 			t.w.runOnNode(t.n, t.n.incarnation, leaseRenew, func() {
-				t.post(core, trainercore.Event{Kind: trainercore.Lost, Number: e.Number, Member: id})
+				t.postEventToCore(core, trainercore.Event{Kind: trainercore.Lost, Number: e.Number, Member: id})
 			})
 		}
 	})
@@ -442,15 +442,15 @@ func (t *trainerNode) buildManifest(core *trainercore.Core, e *trainercore.Effec
 		m.Parts = append(m.Parts, x.part)
 		m.Examples = x.examples
 	}
-	m.Digest = snapshot.SumParts(m.Parts)
+	m.Digest = snapshot.DigestOfParts(m.Parts)
 	delete(t.parts, e.Number)
 	return m
 }
 
-// commit commits a snapshot by creating its manifest. It first writes the order in which the rows since the parent
+// commitSnapshot commits a snapshot by creating its manifest. It first writes the order in which the rows since the parent
 // snapshot were trained. The real trainer does that only at staleness 0, but the checks need the order at every
 // staleness.
-func (t *trainerNode) commit(core *trainercore.Core, m *snapshot.Manifest, span order.Span, done func()) {
+func (t *trainerNode) commitSnapshot(core *trainercore.Core, m *snapshot.Manifest, span order.Span, done func()) {
 	m.Parent = t.parent
 	taken := false
 	t.accessStore(core, func(ctx context.Context, b *blob.Bucket) error {
@@ -459,7 +459,7 @@ func (t *trainerNode) commit(core *trainercore.Core, m *snapshot.Manifest, span 
 			return err
 		}
 		if span.Rows > 0 && m.Order == nil {
-			if err := snapshot.WriteOrder(ctx, b, m, span); err != nil {
+			if err := snapshot.WriteRowOrder(ctx, b, m, span); err != nil {
 				return err
 			}
 			t.w.checks.orders[m.Order.Name] = span
@@ -477,11 +477,11 @@ func (t *trainerNode) commit(core *trainercore.Core, m *snapshot.Manifest, span 
 		defer done()
 		switch {
 		case taken:
-			t.post(core, trainercore.Event{Kind: trainercore.Beaten, Number: m.Number})
+			t.postEventToCore(core, trainercore.Event{Kind: trainercore.Beaten, Number: m.Number})
 		case errors.Is(err, tidemill.ErrInvalid):
-			t.post(core, trainercore.Event{Kind: trainercore.Stop, Final: tidemill.JobFailed, Reason: fmt.Sprintf("snapshot %d: %v", m.Number, err)})
+			t.postEventToCore(core, trainercore.Event{Kind: trainercore.Stop, Final: tidemill.JobFailed, Reason: fmt.Sprintf("snapshot %d: %v", m.Number, err)})
 		case err != nil:
-			t.post(core, trainercore.Event{Kind: trainercore.Lost, Number: m.Number})
+			t.postEventToCore(core, trainercore.Event{Kind: trainercore.Lost, Number: m.Number})
 		default:
 			t.parent = m.Number
 			if t.val != nil {
@@ -489,7 +489,7 @@ func (t *trainerNode) commit(core *trainercore.Core, m *snapshot.Manifest, span 
 			} else {
 				t.left = append(t.left, m)
 			}
-			t.post(core, trainercore.Event{Kind: trainercore.Committed, Number: m.Number})
+			t.postEventToCore(core, trainercore.Event{Kind: trainercore.Committed, Number: m.Number})
 			t.collectGarbage()
 		}
 	})

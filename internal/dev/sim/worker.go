@@ -40,8 +40,8 @@ type workerLoop struct {
 	waiting []workercore.Effect // requests to parameter servers that wait until the batch's rows have been read
 	pulled  uint64
 	grad    uint64
-	pages   pages // the pages that were pulled for rows
-	written pages // the pages that the batch that was computed last pushes
+	pages   windowPages // the pages that were pulled for rows
+	written windowPages // the pages that the batch that was computed last pushes
 
 	joined  bool
 	welcome bool // true once the trainer has sent the loop its position
@@ -91,7 +91,7 @@ func (k *workerNode) onAssignment(a tidemill.Assignment) {
 				epoch: o.Epoch, generation: a.Generation, routes: a.Routes(), pss: pss, end: -1,
 			}
 			parts := order.NewPartMap(&a)
-			if l.source, l.first = parts.Partition(p), firstOfPart(&a, p); l.source < 0 {
+			if l.source, l.first = parts.Partition(p), firstOffsetOfPart(&a, p); l.source < 0 {
 				l.lane = &lane{number: p, parts: parts}
 			} else if end := a.Origin(l.source).End; end != 0 {
 				l.end = end
@@ -134,7 +134,7 @@ func (k *workerNode) step(p int, l *workerLoop, ev *workercore.Event) {
 			if e.Again {
 				d = 20*ms + k.w.messageDelay()
 			}
-			k.w.runOnNode(k.n, k.n.incarnation, d, func() { k.send(p, l, e) })
+			k.w.runOnNode(k.n, k.n.incarnation, d, func() { k.sendToServer(p, l, e) })
 		case workercore.Joined:
 			if !l.joined {
 				l.upTo = e.Next
@@ -174,8 +174,8 @@ func (k *workerNode) step(p int, l *workerLoop, ev *workercore.Event) {
 	}
 }
 
-// send sends one of the core's requests to a parameter server. Before a pull, it reads the batch's rows.
-func (k *workerNode) send(p int, l *workerLoop, e workercore.Effect) {
+// sendToServer sends one of the core's requests to a parameter server. Before a pull, it reads the batch's rows.
+func (k *workerNode) sendToServer(p int, l *workerLoop, e workercore.Effect) {
 	if k.loops[p] != l {
 		return
 	}
@@ -193,7 +193,7 @@ func (k *workerNode) send(p int, l *workerLoop, e workercore.Effect) {
 			all := l.waiting
 			l.waiting = nil
 			for _, e := range all {
-				k.send(p, l, e)
+				k.sendToServer(p, l, e)
 			}
 		})
 		return
@@ -231,9 +231,9 @@ func (k *workerNode) send(p int, l *workerLoop, e workercore.Effect) {
 			ev.Held = x
 		case pullReply:
 			l.pulled += x.sum
-			if l.lane != nil && k.w.cfg.hasPages() {
+			if l.lane != nil && k.w.cfg.hasWindowedAggregate() {
 				if l.pages == nil {
-					l.pages = pages{}
+					l.pages = windowPages{}
 				}
 				maps.Copy(l.pages, x.pages)
 			}
@@ -270,7 +270,7 @@ func (k *workerNode) onGrant(g wire.Grant) {
 		return
 	}
 	if l.lane != nil {
-		if err := l.lane.add(&g, l.Next()); err != nil {
+		if err := l.lane.addGrantedRows(&g, l.Next()); err != nil {
 			k.sendReport(g.Partition, l, wire.Report{Fault: err.Error()})
 			return
 		}

@@ -51,7 +51,7 @@ type World struct {
 	rng   *rand.Rand
 	now   int64 // current time, in virtual microseconds
 	seq   int64
-	queue events
+	queue eventQueue
 	steps int
 
 	log     [][]uint64        // id of each row, indexed by log and offset
@@ -85,15 +85,15 @@ type event struct {
 	f       func()
 }
 
-type events []event
+type eventQueue []event
 
-func (e events) Len() int { return len(e) }
-func (e events) Less(i, j int) bool {
+func (e eventQueue) Len() int { return len(e) }
+func (e eventQueue) Less(i, j int) bool {
 	return e[i].at < e[j].at || e[i].at == e[j].at && e[i].seq < e[j].seq
 }
-func (e events) Swap(i, j int) { e[i], e[j] = e[j], e[i] }
-func (e *events) Push(x any)   { *e = append(*e, x.(event)) }
-func (e *events) Pop() any {
+func (e eventQueue) Swap(i, j int) { e[i], e[j] = e[j], e[i] }
+func (e *eventQueue) Push(x any)   { *e = append(*e, x.(event)) }
+func (e *eventQueue) Pop() any {
 	x := (*e)[len(*e)-1]
 	*e = (*e)[:len(*e)-1]
 	return x
@@ -172,9 +172,9 @@ func New(cfg Config) *World {
 		}
 		w.log, w.topic = append(w.log, w.generateRows(n)), append(w.topic, p)
 	}
-	w.broker, w.kv, w.disk = newBroker(w), newKV(w), newDisk(w)
+	w.broker, w.kv, w.disk = newBroker(w), newLeaseStore(w), newDisk(w)
 	w.net = network{cuts: map[link]int{}}
-	w.checks = newChecks(w)
+	w.checks = newInvariants(w)
 	add := func(role string, n int) {
 		for i := range n {
 			w.addNode(role, fmt.Sprintf("%s%d", role, i+1))
@@ -248,7 +248,7 @@ func (w *World) startCluster() {
 	for _, op := range w.cfg.Ops {
 		w.after(op.At-w.now, func() {
 			if w.err == nil {
-				w.apply(op)
+				w.applyOp(op)
 			}
 		})
 		end = max(end, op.At+op.For)
@@ -448,7 +448,7 @@ func (w *World) runSession(n *node) {
 			n.ps = newPSNode(w, n)
 		case "t":
 			n.trainer = newTrainerNode(w, n)
-			n.trainer.elect()
+			n.trainer.campaignForLeader()
 		}
 		w.sendAssignment(n)
 	}

@@ -36,5 +36,5 @@ func run(in io.Reader, out io.Writer, slowFile string) error {
 	case slowFile == "":
 		return nil
 	}
-	return os.WriteFile(slowFile, []byte(r.slowTier()), 0o644)
+	return os.WriteFile(slowFile, []byte(r.slowTierSelection()), 0o644)
 }

@@ -109,9 +109,9 @@ func (r *report) summarize() {
 	fmt.Fprintf(r.out, "%d passed, %d failed, %d skipped\n", r.results["pass"], r.results["fail"], r.results["skip"])
 }
 
-// slowTier returns a line with a pattern for go test -run, and a line with packages. The pattern selects whole top-level
+// slowTierSelection returns a line with a pattern for go test -run, and a line with packages. The pattern selects whole top-level
 // tests, because a subtest may depend on those before it.
-func (r *report) slowTier() string {
+func (r *report) slowTierSelection() string {
 	tests := strings.Join(slices.Sorted(maps.Keys(r.slowTests)), "|")
 	packages := strings.Join(slices.Sorted(maps.Keys(r.slowPackages)), " ")
 	return "^(" + tests + ")$\n" + packages + "\n"

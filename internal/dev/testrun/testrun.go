@@ -21,8 +21,8 @@ import (
 // IsLong reports whether this is the long run.
 func IsLong() bool { return os.Getenv("TIDEMILL_TEST_LONG") == "1" }
 
-// OnlyLong skips a test in the default run. why is the reason that the test is slow.
-func OnlyLong(t testing.TB, why string) {
+// SkipUnlessLong skips a test in the default run. why is the reason that the test is slow.
+func SkipUnlessLong(t testing.TB, why string) {
 	t.Helper()
 	if !IsLong() {
 		t.Skip(why + "; TIDEMILL_TEST_LONG=1 runs it")
@@ -33,8 +33,8 @@ func OnlyLong(t testing.TB, why string) {
 // slow tier. CI runs these tests again with TIDEMILL_TEST_SLOW=1.
 const SlowAttribute = "slow"
 
-// inSlowTier marks t with SlowAttribute, and reports whether this run includes the slow tier.
-func inSlowTier(t testing.TB) bool {
+// markSlowAndCheckTier marks t with SlowAttribute, and reports whether this run includes the slow tier.
+func markSlowAndCheckTier(t testing.TB) bool {
 	t.Attr(SlowAttribute, "TIDEMILL_TEST_SLOW=1")
 	return IsLong() || os.Getenv("TIDEMILL_TEST_SLOW") == "1"
 }
@@ -42,14 +42,14 @@ func inSlowTier(t testing.TB) bool {
 // SkipUnlessSlow skips a test unless the run includes the slow tier. why is the reason that the test is slow.
 func SkipUnlessSlow(t testing.TB, why string) {
 	t.Helper()
-	if !inSlowTier(t) {
+	if !markSlowAndCheckTier(t) {
 		t.Skip(why + "; TIDEMILL_TEST_SLOW=1 runs it")
 	}
 }
 
 // SlowSize returns slow if the run includes the slow tier, and short otherwise.
 func SlowSize[T any](t testing.TB, short, slow T) T {
-	if inSlowTier(t) {
+	if markSlowAndCheckTier(t) {
 		return slow
 	}
 	return short
@@ -78,9 +78,9 @@ func Seed(t testing.TB) uint64 {
 	return seed
 }
 
-// FewChecks limits each rapid property in t to n cases in the default run, and seeds them with Seed. Explicit rapid
+// LimitPropertyChecks limits each rapid property in t to n cases in the default run, and seeds them with Seed. Explicit rapid
 // flags take precedence. t must not be parallel, because the flags are global to the process.
-func FewChecks(t *testing.T, n int) {
+func LimitPropertyChecks(t *testing.T, n int) {
 	t.Helper()
 	if IsLong() {
 		return

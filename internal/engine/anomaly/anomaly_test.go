@@ -84,10 +84,10 @@ func (r *trainer) pull(rows []login, counted bool) (*engine.Inputs, []engine.Loo
 			for at := span[0]; at < span[1]; at++ {
 				id := derived.IDs[at]
 				if _, known := places[id]; !known {
-					row := make([]float32, r.m.dim(t))
+					row := make([]float32, r.m.tableRowLen(t))
 					copy(row, r.tables[t][id])
 					if r.noRoom(t, id) {
-						engine.NoRoom(row)
+						engine.WriteTableFullRow(row)
 					}
 					places[id] = int32(len(places))
 					look[t].Unique, p.Rows[t] = append(look[t].Unique, id), append(p.Rows[t], row...)
@@ -112,7 +112,7 @@ func (r *trainer) train(t testing.TB, rows []login) (alerts int) {
 		for i, alert := range result.Losses {
 			alerts += int(alert)
 			sum := 0.0
-			for _, term := range r.step.Terms(i) {
+			for _, term := range r.step.FeatureContributions(i) {
 				sum += term.Score
 			}
 			if float32(sum) != result.Predictions[i] {
@@ -120,7 +120,7 @@ func (r *trainer) train(t testing.TB, rows []login) (alerts int) {
 			}
 		}
 		for table, grads := range result.RowGrads {
-			dim := r.m.dim(table)
+			dim := r.m.tableRowLen(table)
 			for k, id := range look[table].Unique {
 				if r.noRoom(table, id) {
 					continue
@@ -163,7 +163,7 @@ func TestReasons(t *testing.T) {
 		{now, 5, 2, 64}: "country: unusual for key", {now, 99, 77, 64}: "country: rare combination", {now, 5, 1, 110}: "size: high", {now, 5, 1, 20}: "size: low",
 	} {
 		score := r.score(l, false)
-		if got := r.step.Cause(0).String(); got != want || !IsAlert(r.m.spec, r.step.Tail(score)) {
+		if got := r.step.LargestCause(0).String(); got != want || !IsAlert(r.m.spec, r.step.Tail(score)) {
 			t.Errorf("%+v has the tail %v and the reason %q, want an alert for %q", l, r.step.Tail(score), got, want)
 		}
 	}
@@ -199,7 +199,7 @@ func TestFirstWeekRaisesNoBurst(t *testing.T) {
 	if alerts := r.train(t, rows[midnight:]); alerts > 15 {
 		t.Errorf("%d alerts in the second day's first %d rows", alerts, len(rows)-midnight)
 	}
-	if got := r.step.Terms(0)[weekdayFeature].Score; got != 0 {
+	if got := r.step.FeatureContributions(0)[weekdayFeature].Score; got != 0 {
 		t.Errorf("the weekday adds %v", got)
 	}
 }
@@ -218,7 +218,7 @@ func TestFullTablesRaiseNoAlerts(t *testing.T) {
 		t.Errorf("%d alerts in 5,000 rows at 1 in 100", alerts)
 	}
 	result := r.step.Evaluate(r.pull([]login{{rows[0].at, 55, 103, 64}}, false))
-	if terms := r.step.Terms(0); !result.Findings[0].Uncounted || terms[countryFeature].Score != 0 || terms[sizeFeature].Score > 0 {
+	if terms := r.step.FeatureContributions(0); !result.Findings[0].Uncounted || terms[countryFeature].Score != 0 || terms[sizeFeature].Score > 0 {
 		t.Errorf("a value without a row: %+v, %+v", result.Findings[0], terms)
 	}
 }
@@ -238,7 +238,7 @@ func TestClock(t *testing.T) {
 		"without a time":         {memory, 5000, engine.NoTime, 0.05},
 		"by rows":                {tidemill.HalfLife{Rows: 20_000}, 5000, 900 * day, 0.25},
 	} {
-		next, halvings := decayClock{event: 100 * day}.after(c.memory, c.rows, c.event)
+		next, halvings := decayClock{event: 100 * day}.advance(c.memory, c.rows, c.event)
 		if math.Abs(halvings-c.want) > 1e-12 || math.Abs(float64(next.tick)+next.rest-c.want*engine.TicksPerHalving) > 1e-9 {
 			t.Errorf("%s: %v halvings and %+v, want %v", name, halvings, next, c.want)
 		}
@@ -254,7 +254,7 @@ func TestFadingEqualsFadingAtEveryTick(t *testing.T) {
 			passed, n := rapid.Int64Range(0, 40).Draw(t, "ticks"), rapid.SampledFrom([]float32{1, 64, 1 << 25}).Draw(t, "count")
 			tick += passed
 			grad := []float32{0, 0, 0, n}
-			engine.SetTick(grad, tick)
+			engine.SetDecayTick(grad, tick)
 			engine.DecayingCountRule{}.Apply(row, nil, grad, 1)
 			want = want*math.Exp2(-float64(passed)/engine.TicksPerHalving) + float64(n)
 		}

@@ -19,8 +19,8 @@ const stateFormat = 1
 // missingStep stands for a missing number.
 const missingStep = 255
 
-// delta is the update of the state by one batch.
-type delta struct {
+// stateUpdate is the update of the state by one batch.
+type stateUpdate struct {
 	event   int64     // the middle event time of the rows, or engine.NoTime
 	squares float64   // sum of the squares of the rows' total shape terms
 	shapes  []float64 // sum of each feature's shape terms
@@ -60,7 +60,7 @@ func corrupt(what string) error {
 	return fmt.Errorf("anomalies: %s: %w", what, tidemill.ErrCorrupt)
 }
 
-func (d *delta) append(dst []byte) []byte {
+func (d *stateUpdate) append(dst []byte) []byte {
 	dst = order.AppendUint64(dst, uint64(d.event))
 	dst = appendFloats(appendFloats(dst, d.squares), d.shapes...)
 	for _, n := range d.novel {
@@ -72,13 +72,13 @@ func (d *delta) append(dst []byte) []byte {
 	return append(dst, d.steps...)
 }
 
-// decodeDelta reads the output of delta.append. The result refers to data.
-func decodeDelta(m *Model, data []byte) (*delta, error) {
+// decodeStateUpdate reads the output of delta.append. The result refers to data.
+func decodeStateUpdate(m *Model, data []byte) (*stateUpdate, error) {
 	head, perRow := 16+8*len(m.inputs)+4*len(m.parts), 2+m.numbers
 	if len(data) < head || (len(data)-head)%perRow != 0 {
 		return nil, corrupt(fmt.Sprintf("an update has %d bytes", len(data)))
 	}
-	d := &delta{event: int64(order.Uint64(data)), novel: make([]uint32, len(m.parts)), bins: make([]uint16, (len(data)-head)/perRow)}
+	d := &stateUpdate{event: int64(order.Uint64(data)), novel: make([]uint32, len(m.parts)), bins: make([]uint16, (len(data)-head)/perRow)}
 	sums := make([]float64, 1+len(m.inputs))
 	data = readFloats(sums, data[8:])
 	if data == nil || !validTime(d.event) {
@@ -101,7 +101,7 @@ func decodeDelta(m *Model, data []byte) (*delta, error) {
 
 // AppendBinary implements engine.LearnedState.
 func (s *state) AppendBinary(dst []byte) ([]byte, error) {
-	dst = append(slices.Grow(dst, s.size()), stateFormat)
+	dst = append(slices.Grow(dst, s.encodedSize()), stateFormat)
 	for _, n := range []int64{s.tick, s.event, s.span, s.seen, int64(s.last)} {
 		dst = order.AppendUint64(dst, uint64(n))
 	}
@@ -119,8 +119,8 @@ func (s *state) floatSlices() [5][]float64 {
 	return [...][]float64{s.novel, s.byStep, s.shapes, s.block[:], s.above[:]}
 }
 
-// size returns the length of the encoded state.
-func (s *state) size() int {
+// encodedSize returns the length of the encoded state.
+func (s *state) encodedSize() int {
 	n := 1 + 10*8
 	for _, list := range s.floatSlices() {
 		n += 8 * len(list)
@@ -130,8 +130,8 @@ func (s *state) size() int {
 
 // decode reads the output of AppendBinary.
 func (s *state) decode(data []byte) error {
-	if len(data) != s.size() || data[0] != stateFormat {
-		return corrupt(fmt.Sprintf("the state has %d bytes instead of %d, or an unknown format", len(data), s.size()))
+	if len(data) != s.encodedSize() || data[0] != stateFormat {
+		return corrupt(fmt.Sprintf("the state has %d bytes instead of %d, or an unknown format", len(data), s.encodedSize()))
 	}
 	var whole [5]int64
 	for i := range whole {

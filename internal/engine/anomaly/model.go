@@ -38,8 +38,8 @@ const (
 // grids holds the width and the shift, in steps, of the four ways in which a number is divided into cells.
 var grids = [...]struct{ width, shift int }{{3, 0}, {4, 2}, {6, 1}, {8, 4}}
 
-// input is one feature of the job.
-type input struct {
+// featureInput is one feature of the job.
+type featureInput struct {
 	tidemill.FeatureSpec
 	number   int            // index among the dense numbers; -1 for a field
 	field    int            // index among the fields; -1 for a number
@@ -50,8 +50,8 @@ type input struct {
 	opening  []byte // the result of reasonJSONPrefix
 }
 
-// part is a category, or a number on one grid.
-type part struct {
+// featurePart is a category, or a number on one grid.
+type featurePart struct {
 	input        int
 	width, shift int
 	prior        float64 // probability that a new value falls into a certain cell
@@ -62,8 +62,8 @@ type part struct {
 type Model struct {
 	spec    *tidemill.Spec
 	profile string
-	inputs  []input
-	parts   []part
+	inputs  []featureInput
+	parts   []featurePart
 	numbers int
 	keys    []int // fields of the key
 	noKey   []uint64
@@ -77,12 +77,12 @@ type Model struct {
 func Compile(s *tidemill.Spec, shape engine.Shape, profile string) (*Model, error) {
 	m := &Model{spec: s, profile: profile, numbers: shape.Width}
 	for _, f := range s.Features {
-		feature.Defaults(&f)
-		in := input{FeatureSpec: f, number: slices.Index(shape.DenseNames, f.Name), field: slices.Index(shape.FieldNames, f.Name)}
+		feature.SetDefaults(&f)
+		in := featureInput{FeatureSpec: f, number: slices.Index(shape.DenseNames, f.Name), field: slices.Index(shape.FieldNames, f.Name)}
 		if in.number >= 0 && f.Steps == nil {
 			return nil, tidemill.Invalid("the number %q has no steps", "submit the job, which chooses them from the topic's rows", f.Name)
 		}
-		m.add(in)
+		m.addFeature(in)
 	}
 	for f := shape.Fields - len(s.Anomalies.By); f < shape.Fields; f++ {
 		m.keys = append(m.keys, f)
@@ -96,8 +96,8 @@ func Compile(s *tidemill.Spec, shape engine.Shape, profile string) (*Model, erro
 	return m, nil
 }
 
-// add appends a feature and its parts.
-func (m *Model) add(in input) {
+// addFeature appends a feature and its parts.
+func (m *Model) addFeature(in featureInput) {
 	const day = 24 * time.Hour
 	if in.Column == m.spec.Time.Column {
 		cycles := map[string]time.Duration{tidemill.PartHalfHour: day, tidemill.PartHour: day, tidemill.PartWeekday: 7 * day}
@@ -106,16 +106,16 @@ func (m *Model) add(in input) {
 	if in.Part == tidemill.PartHalfHour {
 		in.halfHour = map[uint64]int{}
 		for n := range halfHours {
-			in.halfHour[feature.PartID(in.Name, n)] = n
+			in.halfHour[feature.TimePartID(in.Name, n)] = n
 		}
 	}
 	in.first, in.opening = len(m.parts), reasonJSONPrefix(&in.FeatureSpec)
 	if in.number >= 0 || in.halfHour != nil {
 		for _, g := range grids {
-			m.parts = append(m.parts, part{width: g.width, shift: g.shift, prior: float64(g.width) / feature.Steps})
+			m.parts = append(m.parts, featurePart{width: g.width, shift: g.shift, prior: float64(g.width) / feature.Steps})
 		}
 	} else {
-		m.parts = append(m.parts, part{prior: categoryPrior})
+		m.parts = append(m.parts, featurePart{prior: categoryPrior})
 	}
 	in.parts = len(m.parts) - in.first
 	for p := in.first; p < len(m.parts); p++ {
@@ -158,11 +158,11 @@ func (m *Model) chooseViews(seed uint64) {
 
 func (m *Model) keyed() bool { return len(m.keys) > 0 }
 
-// rowIDs returns the number of ids of one example.
-func (m *Model) rowIDs() int { return m.ends[len(m.ends)-1] }
+// idsPerExample returns the number of ids of one example.
+func (m *Model) idsPerExample() int { return m.ends[len(m.ends)-1] }
 
-// dim returns the length of a table's rows.
-func (m *Model) dim(table int) int {
+// tableRowLen returns the length of a table's rows.
+func (m *Model) tableRowLen(table int) int {
 	if table == keyTable {
 		return engine.FadingHead + 1 + len(m.parts)
 	}
@@ -172,7 +172,7 @@ func (m *Model) dim(table int) int {
 // Tables implements engine.Model.
 func (m *Model) Tables() (all []tidemill.TableSpec) {
 	for t, name := range TableNames(m.keyed()) {
-		all = append(all, tidemill.TableSpec{Name: name, Dim: m.dim(t)})
+		all = append(all, tidemill.TableSpec{Name: name, Dim: m.tableRowLen(t)})
 	}
 	return all
 }

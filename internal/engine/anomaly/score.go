@@ -55,13 +55,13 @@ func (n *scoreNormalizers) set(s *state) {
 	n.reach, n.medians = engine.Sized(n.reach, len(s.byStep)), engine.Sized(n.medians, s.m.numbers)
 	for k := range n.medians {
 		at := k * feature.Steps
-		n.medians[k] = setReach(n.reach[at:at+feature.Steps], s.byStep[at:at+feature.Steps], reachWeight/float64(len(s.m.inputs)))
+		n.medians[k] = fillDistanceFromMedian(n.reach[at:at+feature.Steps], s.byStep[at:at+feature.Steps], reachWeight/float64(len(s.m.inputs)))
 	}
 }
 
-// setReach writes the reach of each step, given the rows at each step, and returns the median's step. The reach is 0 at
+// fillDistanceFromMedian writes the reach of each step, given the rows at each step, and returns the median's step. The reach is 0 at
 // the median, and rises with each step outwards, the more so the fewer rows lie beyond.
-func setReach(reach, rows []float64, weight float64) (median int) {
+func fillDistanceFromMedian(reach, rows []float64, weight float64) (median int) {
 	all := 0.0
 	for _, n := range rows {
 		all += n
@@ -86,8 +86,8 @@ func setReach(reach, rows []float64, weight float64) (median int) {
 	return median
 }
 
-// rowTerms holds the intermediate results for one example.
-type rowTerms struct {
+// exampleScratch holds the intermediate results for one example.
+type exampleScratch struct {
 	cells  []float64 // count of each part's cell; negative if the table had no room
 	shares []float64 // probability of each part's cell
 	// A feature's probabilities in all views are multiplied in product, which saves logarithms. shape receives its term.
@@ -96,13 +96,13 @@ type rowTerms struct {
 	own            float64 // the example's own count in the tables
 }
 
-func newRowTerms(m *Model) rowTerms {
+func newExampleScratch(m *Model) exampleScratch {
 	parts, inputs := len(m.parts), len(m.inputs)
-	return rowTerms{cells: make([]float64, parts), shares: make([]float64, parts), product: make([]float64, inputs), shape: make([]float64, inputs)}
+	return exampleScratch{cells: make([]float64, parts), shares: make([]float64, parts), product: make([]float64, inputs), shape: make([]float64, inputs)}
 }
 
 // countWithoutSelf returns a count without the example's own. A negative count, from a full table, stays negative.
-func (r *rowTerms) countWithoutSelf(count float64) float64 {
+func (r *exampleScratch) countWithoutSelf(count float64) float64 {
 	switch {
 	case count < 0:
 		r.uncounted = true
@@ -128,9 +128,9 @@ func (s *Stepper) score(i int, look []engine.Lookup, p *engine.Params) {
 	s.computeViewSurprise(s.pulledRowIndexes(i, viewTable, look))
 	key := s.lookupKeyCounts(i, look, p)
 
-	terms, score, largest := s.Terms(i), 0.0, 0
+	terms, score, largest := s.FeatureContributions(i), 0.0, 0
 	for j := range m.inputs {
-		terms[j] = s.term(j, s.steps[i*m.numbers:], &key)
+		terms[j] = s.featureContribution(j, s.steps[i*m.numbers:], &key)
 		score += terms[j].Score
 		if terms[j].Score > terms[largest].Score {
 			largest = j
@@ -201,19 +201,19 @@ func (s *Stepper) lookupKeyCounts(i int, look []engine.Lookup, p *engine.Params)
 		return keyCounts{}
 	}
 	at := int(s.pulledRowIndexes(i, keyTable, look)[0])
-	row := p.Rows[keyTable][at*m.dim(keyTable):]
+	row := p.Rows[keyTable][at*m.tableRowLen(keyTable):]
 	return keyCounts{
 		rows: s.row.countWithoutSelf(s.counts[keyTable][at]), novel: row[engine.FadingHead+1:],
-		fade: engine.DecayFactor(s.state.tick - engine.TickOf(row)), cells: s.pulledRowIndexes(i, keyCellTable, look),
+		fade: engine.DecayFactor(s.state.tick - engine.DecayTickOf(row)), cells: s.pulledRowIndexes(i, keyCellTable, look),
 	}
 }
 
-// term returns the contribution of feature j to the example's score. It completes the feature's shape term.
-func (s *Stepper) term(j int, steps []byte, key *keyCounts) Term {
+// featureContribution returns the contribution of feature j to the example's score. It completes the feature's shape term.
+func (s *Stepper) featureContribution(j int, steps []byte, key *keyCounts) FeatureContribution {
 	in, r := &s.m.inputs[j], &s.row
 	if slices.Min(r.cells[in.first:in.first+in.parts]) < 0 { // nothing is known about a value that could not be counted
 		r.shape[j] = s.means[j]
-		return Term{}
+		return FeatureContribution{}
 	}
 	var reach float64
 	distance, side := 0, New
@@ -227,11 +227,11 @@ func (s *Stepper) term(j int, steps []byte, key *keyCounts) Term {
 	}
 	r.shape[j] += reach
 	if s.state.span < in.cycle && s.state.seen >= busyRows {
-		return Term{}
+		return FeatureContribution{}
 	}
 
 	shape, fresh, own := s.shapeWeight*(r.shape[j]-s.means[j]), s.noveltyTerm(in, distance), s.unusualForKeyTerm(in, key)
-	t := Term{Score: shape + fresh + own, Kind: RareCombination}
+	t := FeatureContribution{Score: shape + fresh + own, Kind: RareCombination}
 	switch {
 	case own > max(shape, fresh, 0):
 		t.Kind = UnusualForKey
@@ -244,7 +244,7 @@ func (s *Stepper) term(j int, steps []byte, key *keyCounts) Term {
 }
 
 // noveltyTerm returns the term for a value that was hardly ever seen. distance is a number's distance from its centre, in steps.
-func (s *Stepper) noveltyTerm(in *input, distance int) float64 {
+func (s *Stepper) noveltyTerm(in *featureInput, distance int) float64 {
 	odds, rarity := 1.0, 0.0
 	for p := in.first; p < in.first+in.parts; p++ {
 		novel, count := s.state.novel[p]+1, s.row.cells[p]
@@ -256,7 +256,7 @@ func (s *Stepper) noveltyTerm(in *input, distance int) float64 {
 }
 
 // unusualForKeyTerm returns the term for a value that is less likely for the example's key than for all rows.
-func (s *Stepper) unusualForKeyTerm(in *input, key *keyCounts) float64 {
+func (s *Stepper) unusualForKeyTerm(in *featureInput, key *keyCounts) float64 {
 	if key.rows <= 0 {
 		return 0
 	}

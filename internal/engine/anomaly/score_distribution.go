@@ -37,8 +37,8 @@ func binOf(score float32) uint16 {
 	return uint16(min(max((score-lowestScore)*binsPerUnit, 0), bins-1))
 }
 
-// add fades the distribution and adds the scores of a batch. seen is the number of the job's rows.
-func (t *scoreDistribution) add(scores []uint16, factor float64, seen int64) {
+// decayAndAddScores fades the distribution and adds the scores of a batch. seen is the number of the job's rows.
+func (t *scoreDistribution) decayAndAddScores(scores []uint16, factor float64, seen int64) {
 	scale(t.above[:], factor)
 	for _, bin := range scores {
 		t.block[bin]++

@@ -29,8 +29,8 @@ type decayClock struct {
 	span int64
 }
 
-// after returns the clock after a batch whose middle event time is event, and the number of halvings that the batch takes.
-func (c decayClock) after(memory tidemill.HalfLife, rows int, event int64) (next decayClock, halvings float64) {
+// advance returns the clock after a batch whose middle event time is event, and the number of halvings that the batch takes.
+func (c decayClock) advance(memory tidemill.HalfLife, rows int, event int64) (next decayClock, halvings float64) {
 	var passed int64
 	switch {
 	case event == engine.NoTime:
@@ -87,12 +87,12 @@ func newState(m *Model) *state {
 
 // Merge implements engine.LearnedState.
 func (s *state) Merge(data []byte) error {
-	d, err := decodeDelta(s.m, data)
+	d, err := decodeStateUpdate(s.m, data)
 	if err != nil || len(d.bins) == 0 {
 		return err
 	}
 	rows := len(d.bins)
-	next, halvings := s.after(s.m.spec.Anomalies.Memory, rows, d.event)
+	next, halvings := s.advance(s.m.spec.Anomalies.Memory, rows, d.event)
 	if factor := engine.DecayFactor(next.tick - s.tick); factor < 1 {
 		s.total *= factor
 		scale(s.novel, factor)
@@ -116,7 +116,7 @@ func (s *state) Merge(data []byte) error {
 	// A young job soon forgets its first scores.
 	factor := kernel.Exp(-math.Ln2 * max(halvings, 2*float64(rows)/float64(s.seen)))
 	if s.weight > 0 { // without the moments, the scores lacked their shape terms
-		s.add(d.bins, factor, s.seen)
+		s.decayAndAddScores(d.bins, factor, s.seen)
 	}
 	s.weight = float64(s.weight*factor) + float64(rows)
 	s.squares = float64(s.squares*factor) + d.squares

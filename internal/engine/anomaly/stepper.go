@@ -19,15 +19,15 @@ type Stepper struct {
 	steps   []byte // the step of each number, [rows × numbers]
 
 	counts [keyCellTable + 1][]float64 // the first count of each pulled row, as of now; negative if its table had no room
-	row    rowTerms
-	terms  []Term // the term of each feature, [rows × features]
-	delta  delta
+	row    exampleScratch
+	terms  []FeatureContribution // the term of each feature, [rows × features]
+	delta  stateUpdate
 	times  []int64
 	result engine.Result
 }
 
 func newStepper(m *Model) *Stepper {
-	s := &Stepper{m: m, state: newState(m), row: newRowTerms(m)}
+	s := &Stepper{m: m, state: newState(m), row: newExampleScratch(m)}
 	s.delta.shapes, s.delta.novel = make([]float64, len(m.inputs)), make([]uint32, len(m.parts))
 	s.result.RowGrads = make([][]float32, len(m.ends))
 	s.scoreNormalizers.set(s.state)
@@ -57,7 +57,7 @@ func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	m, out := s.m, &s.derived
 	s.source = in
 	out.Reset(len(m.ends), 0)
-	out.N, out.IDs = in.N, engine.Sized(out.IDs, in.N*m.rowIDs())
+	out.N, out.IDs = in.N, engine.Sized(out.IDs, in.N*m.idsPerExample())
 	s.steps = engine.Sized(s.steps, in.N*m.numbers)
 	for i, x := range in.Dense[:len(s.steps)] {
 		s.steps[i] = missingStep
@@ -67,9 +67,9 @@ func (s *Stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	}
 	for i := range in.N {
 		from, to := in.Span(i)
-		m.writeExampleIDs(out.IDs[i*m.rowIDs():][:m.rowIDs()], in.IDs[from:to], s.steps[i*m.numbers:])
+		m.writeExampleIDs(out.IDs[i*m.idsPerExample():][:m.idsPerExample()], in.IDs[from:to], s.steps[i*m.numbers:])
 		for _, end := range m.ends {
-			out.Offsets = append(out.Offsets, int32(i*m.rowIDs()+end))
+			out.Offsets = append(out.Offsets, int32(i*m.idsPerExample()+end))
 		}
 	}
 	return out
@@ -106,7 +106,7 @@ func (m *Model) writeExampleIDs(ids, fields []uint64, steps []byte) {
 }
 
 // cell returns the cell of an example in one part of a feature.
-func (in *input) cell(p *part, fields []uint64, steps []byte) uint64 {
+func (in *featureInput) cell(p *featurePart, fields []uint64, steps []byte) uint64 {
 	if in.number >= 0 {
 		return uint64((uint32(steps[in.number]) + uint32(p.shift)) / uint32(p.width))
 	}
@@ -135,15 +135,15 @@ func (s *Stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 // Step implements engine.Stepper. The gradients are the batch's counts.
 func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	m, d := s.m, &s.delta
-	d.event, d.squares, d.bins, d.steps = s.middleTime(), 0, d.bins[:0], s.steps
+	d.event, d.squares, d.bins, d.steps = s.medianEventTime(), 0, d.bins[:0], s.steps
 	clear(d.shapes)
 	clear(d.novel)
-	next, _ := s.state.after(m.spec.Anomalies.Memory, in.N, d.event)
+	next, _ := s.state.advance(m.spec.Anomalies.Memory, in.N, d.event)
 	for t := range m.ends {
 		grads := engine.Sized(s.result.RowGrads[t], len(p.Rows[t]))
 		clear(grads)
-		for row := range slices.Chunk(grads, m.dim(t)) {
-			engine.SetTick(row, next.tick)
+		for row := range slices.Chunk(grads, m.tableRowLen(t)) {
+			engine.SetDecayTick(row, next.tick)
 		}
 		s.result.RowGrads[t] = grads
 	}
@@ -157,8 +157,8 @@ func (s *Stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	return &s.result
 }
 
-// middleTime returns the median event time of the batch, which a few wrong clocks do not move, or engine.NoTime.
-func (s *Stepper) middleTime() int64 {
+// medianEventTime returns the median event time of the batch, which a few wrong clocks do not move, or engine.NoTime.
+func (s *Stepper) medianEventTime() int64 {
 	s.times = append(s.times[:0], s.source.Times...)
 	s.times = slices.DeleteFunc(s.times, func(ms int64) bool { return ms == engine.NoTime || !validTime(ms) })
 	if len(s.times) == 0 {
@@ -172,7 +172,7 @@ func (s *Stepper) middleTime() int64 {
 func (s *Stepper) begin(n int, p *engine.Params) {
 	for t := range s.m.ends {
 		s.counts[t] = s.counts[t][:0]
-		for row := range slices.Chunk(p.Rows[t], s.m.dim(t)) {
+		for row := range slices.Chunk(p.Rows[t], s.m.tableRowLen(t)) {
 			s.counts[t] = append(s.counts[t], engine.DecayedCountAt(row, s.state.tick))
 		}
 	}
@@ -191,7 +191,7 @@ func (s *Stepper) pulledRowIndexes(i, table int, look []engine.Lookup) []int32 {
 func (s *Stepper) learnExample(i int, look []engine.Lookup) {
 	m, d := s.m, &s.delta
 	for t := range m.ends {
-		grads, dim := s.result.RowGrads[t], m.dim(t)
+		grads, dim := s.result.RowGrads[t], m.tableRowLen(t)
 		for _, at := range s.pulledRowIndexes(i, t, look) {
 			grads[int(at)*dim+engine.FadingHead]++
 		}
@@ -202,7 +202,7 @@ func (s *Stepper) learnExample(i int, look []engine.Lookup) {
 		}
 	}
 	if m.keyed() {
-		novel := s.result.RowGrads[keyTable][int(s.pulledRowIndexes(i, keyTable, look)[0])*m.dim(keyTable)+engine.FadingHead+1:]
+		novel := s.result.RowGrads[keyTable][int(s.pulledRowIndexes(i, keyTable, look)[0])*m.tableRowLen(keyTable)+engine.FadingHead+1:]
 		for p, at := range s.pulledRowIndexes(i, keyCellTable, look) {
 			if s.counts[keyCellTable][at] < unseen {
 				novel[p]++
@@ -224,11 +224,13 @@ func (s *Stepper) Tail(score float32) float64 { return s.state.tailProbability(s
 // Scores returns the scores of the last batch. They are valid until the next batch.
 func (s *Stepper) Scores() []float32 { return s.result.Predictions }
 
-// Terms returns the term of each feature for example i of the last batch. They add up to its score.
-func (s *Stepper) Terms(i int) []Term { return s.terms[i*len(s.m.inputs):][:len(s.m.inputs)] }
+// FeatureContributions returns the term of each feature for example i of the last batch. They add up to its score.
+func (s *Stepper) FeatureContributions(i int) []FeatureContribution {
+	return s.terms[i*len(s.m.inputs):][:len(s.m.inputs)]
+}
 
-// Cause returns the largest reason of example i of the last batch.
-func (s *Stepper) Cause(i int) Cause {
-	cause, _ := CauseOf(s.m.spec, s.result.Findings[i].Reason)
+// LargestCause returns the largest reason of example i of the last batch.
+func (s *Stepper) LargestCause(i int) ColumnCause {
+	cause, _ := DecodeCause(s.m.spec, s.result.Findings[i].Reason)
 	return cause
 }

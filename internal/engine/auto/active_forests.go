@@ -11,7 +11,7 @@ type activeForests struct {
 }
 
 // set makes forests the active trees.
-func (g *activeForests) set(p *plan, forests []forest) {
+func (g *activeForests) set(p *paramLayout, forests []forest) {
 	c := codec{writing: true}
 	for k := range forests {
 		forests[k].encodeOrDecode(p, &c)
@@ -19,8 +19,8 @@ func (g *activeForests) set(p *plan, forests []forest) {
 	*g = activeForests{tidemill.Hash(string(c.data)), forests, c.data}
 }
 
-// of returns the trees of a class, or nil.
-func (g *activeForests) of(k int) *forest {
+// forClass returns the trees of a class, or nil.
+func (g *activeForests) forClass(k int) *forest {
 	if k >= len(g.forests) || len(g.forests[k].leaves) == 0 {
 		return nil
 	}
@@ -32,7 +32,7 @@ const mostForests = 1 << 30
 
 // encodeOrDecode reads or writes the fingerprint and the trees. Writing omits the trees if the reader already has them, which is
 // the case if the argument known equals their fingerprint. Reading skips trees that are already active.
-func (g *activeForests) encodeOrDecode(p *plan, c *codec, known uint64) {
+func (g *activeForests) encodeOrDecode(p *paramLayout, c *codec, known uint64) {
 	number, size := g.number, len(g.data)
 	if number == known {
 		size = 0

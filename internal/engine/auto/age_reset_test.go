@@ -169,10 +169,10 @@ func TestRestoredAcrossARenewal(t *testing.T) {
 	testrun.SkipUnlessSlow(t, "it trains 150,000 rows")
 	r, delay := changes[0].stream(1, 36_000, 12_000), tidemill.Delay{Rows: 500}
 	g, restored, older := delayedRig(t, delay, tidemill.Binary, r), delayedRig(t, delay, tidemill.Binary, r), newRigBy(t, tidemill.RulesTrees, tidemill.Binary, r, 1, 1)
-	reload := func(from *rig, p *plan) (*learnedState, []byte) {
+	reload := func(from *rig, p *paramLayout) (*learnedState, []byte) {
 		whole, _ := from.learned.AppendBinary(nil)
 		recent, _ := from.learned.(*learnedState).AppendRecent(nil)
-		l, err := loadLearned(p, whole)
+		l, err := decodeLearnedState(p, whole)
 		if err == nil {
 			err = l.LoadRecent(recent)
 		}

@@ -13,8 +13,8 @@ const (
 	mostTrust, leastTrust = 10, -5
 )
 
-// blend returns a score between the ensemble's score and that of the constant baseline.
-func (t ensembleLogOdds) blend(p *plan, prior, score float64) float64 {
+// blendWithBaseline returns a score between the ensemble's score and that of the constant baseline.
+func (t ensembleLogOdds) blendWithBaseline(p *paramLayout, prior, score float64) float64 {
 	if p.plain || t >= mostTrust {
 		return score
 	}
@@ -27,7 +27,7 @@ func (t ensembleLogOdds) blend(p *plan, prior, score float64) float64 {
 }
 
 // afterLabel returns the log odds after observing label y with the given weight.
-func (t ensembleLogOdds) afterLabel(p *plan, rows int64, prior, sd, score, y, weight float64) ensembleLogOdds {
+func (t ensembleLogOdds) afterLabel(p *paramLayout, rows int64, prior, sd, score, y, weight float64) ensembleLogOdds {
 	var gain float64
 	switch {
 	case p.regression:

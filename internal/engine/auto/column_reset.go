@@ -20,10 +20,10 @@ const (
 	restartLoss = 3
 )
 
-// restartColumns discards the label averages of the columns whose averages have raised the loss on new rows, at most
+// resetHarmfulColumns discards the label averages of the columns whose averages have raised the loss on new rows, at most
 // once per column and renewal. Texts are exempt, because the sum of their words' averages overshoots even if each
 // average is still right. It also adjusts the gains by which column pairs are chosen next.
-func (l *learnedState) restartColumns() {
+func (l *learnedState) resetHarmfulColumns() {
 	for j, gain := range l.gains {
 		fails := gain < -restartLoss && !slices.Contains(l.plan.texts, j-l.plan.numbers) && (l.restarts == nil || l.restarts[j] <= l.born)
 		if fails {
@@ -55,13 +55,13 @@ func (v *publicState) idSalt(field int) uint64 {
 	return tidemill.Mix(uint64(v.restarts[field]) + uint64(field)*golden)
 }
 
-// walkRestarts reads or writes the row counts at which each column and column pair was last reset, if the format has
+// encodeOrDecodeResets reads or writes the row counts at which each column and column pair was last reset, if the format has
 // them.
-func (v *publicState) walkRestarts(c *codec) {
+func (v *publicState) encodeOrDecodeResets(c *codec) {
 	switch {
 	case c.writing:
 	case c.restarted:
-		v.restarts = grow(v.restarts, v.plan.columns+mostPairs)
+		v.restarts = resizeSlice(v.restarts, v.plan.columns+mostPairs)
 	default:
 		v.restarts = nil
 	}

@@ -29,8 +29,8 @@ type earlierLabelFeature struct {
 	shift  float64 // offset that converts the dense number to the label as the engine receives it
 }
 
-// earlierLabels returns the first features, up to mostEarlier, that are untransformed windowed aggregates of the label.
-func earlierLabels(s *tidemill.Spec, shape engine.Shape) []earlierLabelFeature {
+// earlierLabelFeatures returns the first features, up to mostEarlier, that are untransformed windowed aggregates of the label.
+func earlierLabelFeatures(s *tidemill.Spec, shape engine.Shape) []earlierLabelFeature {
 	if s.Label.Type == tidemill.Multiclass || s.Label.Delay.Forever {
 		return nil
 	}
@@ -51,9 +51,9 @@ func earlierLabels(s *tidemill.Spec, shape engine.Shape) []earlierLabelFeature {
 	return all
 }
 
-// mixEarlier writes the ensemble inputs for a row's earlier labels to dst. Each input is the scaled difference between
+// fillEarlierLabelInputs writes the ensemble inputs for a row's earlier labels to dst. Each input is the scaled difference between
 // the label and the prediction of the pairs learner, whose score is given. A missing label gives 0.
-func (p *plan) mixEarlier(dst []float64, numbers []float32, row int, off, score float64) {
+func (p *paramLayout) fillEarlierLabelInputs(dst []float64, numbers []float32, row int, off, score float64) {
 	if len(p.earlier) == 0 {
 		return
 	}

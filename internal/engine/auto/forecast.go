@@ -11,8 +11,8 @@ import (
 // blended into a base. The learner sees each forecast minus the base, and the base in the spare number; it learns the
 // label minus the base. A row whose series has no recent label gets the base alone, and is not trained on.
 
-// blendState is the part of the learned state from which the base is computed.
-type blendState struct {
+// forecastBlendState is the part of the learned state from which the base is computed.
+type forecastBlendState struct {
 	errors series.Blend
 	time   int64 // event time to which errors has been aged; 0 before the first row
 	labels labelSums
@@ -41,7 +41,7 @@ func (s *labelSums) mean() float64 {
 }
 
 // encodeOrDecode reads or writes a state of n forecasts.
-func (b *blendState) encodeOrDecode(c *codec, n int) {
+func (b *forecastBlendState) encodeOrDecode(c *codec, n int) {
 	c.resizedFloats((*[]float64)(&b.errors), series.BlendSize(n))
 	c.int64(&b.time)
 	c.float(&b.labels.weight)
@@ -50,7 +50,7 @@ func (b *blendState) encodeOrDecode(c *codec, n int) {
 }
 
 // merge adds the sums of a batch.
-func (b *blendState) merge(batch *blendState, halfLife int64) {
+func (b *forecastBlendState) merge(batch *forecastBlendState, halfLife int64) {
 	switch passed := batch.time - b.time; {
 	case batch.time == engine.NoTime:
 	case passed > 0 && b.labels.weight > 0:
@@ -66,21 +66,21 @@ func (b *blendState) merge(batch *blendState, halfLife int64) {
 }
 
 // minPrediction returns the lowest answer of a regression whose smallest label is least: 0 if no label was negative.
-func (p *plan) minPrediction(least float64) float64 {
+func (p *paramLayout) minPrediction(least float64) float64 {
 	if least+p.offset < 0 {
 		return math.Inf(-1)
 	}
 	return -p.offset
 }
 
-// forecastsOf returns the simple forecasts among the dense numbers of row i.
-func (p *plan) forecastsOf(dense []float32, i int) []float32 {
+// simpleForecastsOfRow returns the simple forecasts among the dense numbers of row i.
+func (p *paramLayout) simpleForecastsOfRow(dense []float32, i int) []float32 {
 	end := (i+1)*p.numbers - 1
 	return dense[end-p.forecasts : end]
 }
 
-// forecaster is the stepper of a job with series. It passes the rows that are trained on to the embedded stepper.
-type forecaster struct {
+// forecastStepper is the stepper of a job with series. It passes the rows that are trained on to the embedded stepper.
+type forecastStepper struct {
 	*stepper
 	dense   []float32 // dense numbers of all rows, as they were given
 	blend   []float64 // weight of each forecast
@@ -92,14 +92,14 @@ type forecaster struct {
 }
 
 // Derive implements engine.StatefulStepper. The result has the ids of the trained rows, followed by empty rows for the others.
-func (f *forecaster) Derive(in *engine.Inputs) *engine.Inputs {
+func (f *forecastStepper) Derive(in *engine.Inputs) *engine.Inputs {
 	p, state, inner := f.plan, &f.view.blend, &f.inner
-	f.blend = grow(f.blend, p.forecasts)
+	f.blend = resizeSlice(f.blend, p.forecasts)
 	state.errors.Weights(f.blend)
-	f.dense, f.bases, f.trained = in.Dense, grow(f.bases, in.N), f.trained[:0]
+	f.dense, f.bases, f.trained = in.Dense, resizeSlice(f.bases, in.N), f.trained[:0]
 	inner.Reset(in.Fields, in.Width)
 	for i := range in.N {
-		forecasts := p.forecastsOf(in.Dense, i)
+		forecasts := p.simpleForecastsOfRow(in.Dense, i)
 		f.bases[i] = series.Base(forecasts, f.blend, state.labels.mean())
 		if series.IsTrainable(forecasts) {
 			f.addRow(in, i)
@@ -116,7 +116,7 @@ func (f *forecaster) Derive(in *engine.Inputs) *engine.Inputs {
 }
 
 // addRow appends row i to the inputs of the embedded stepper.
-func (f *forecaster) addRow(in *engine.Inputs, i int) {
+func (f *forecastStepper) addRow(in *engine.Inputs, i int) {
 	p, inner, base := f.plan, &f.inner, f.bases[i]
 	inner.Dense = append(inner.Dense, in.Dense[i*p.numbers:(i+1)*p.numbers]...)
 	row := inner.Dense[inner.N*p.numbers:]
@@ -138,10 +138,10 @@ func (f *forecaster) addRow(in *engine.Inputs, i int) {
 }
 
 // Step implements engine.Stepper.
-func (f *forecaster) Step(in *engine.Inputs, look []engine.Lookup, params *engine.Params) *engine.Result {
+func (f *forecastStepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.Params) *engine.Result {
 	p, inner, d := f.plan, &f.inner, &f.delta
 	inner.Labels, inner.Weights, inner.Times, d.bases = inner.Labels[:0], inner.Weights[:0], inner.Times[:0], d.bases[:0]
-	d.blend = blendState{errors: grow(d.blend.errors, series.BlendSize(p.forecasts)), time: f.medianTime(in.Times)}
+	d.blend = forecastBlendState{errors: resizeSlice(d.blend.errors, series.BlendSize(p.forecasts)), time: f.medianTime(in.Times)}
 	clear(d.blend.errors)
 	weightOf := func(i int) float32 {
 		if len(in.Weights) == 0 {
@@ -155,7 +155,7 @@ func (f *forecaster) Step(in *engine.Inputs, look []engine.Lookup, params *engin
 	}
 	for _, i := range f.trained {
 		y := float64(in.Labels[i])
-		d.blend.errors.Add(p.forecastsOf(f.dense, i), y, float64(weightOf(i)))
+		d.blend.errors.Add(p.simpleForecastsOfRow(f.dense, i), y, float64(weightOf(i)))
 		d.bases = append(d.bases, float32(f.bases[i]))
 		inner.Labels, inner.Weights = append(inner.Labels, float32(y-f.bases[i])), append(inner.Weights, weightOf(i))
 		if len(in.Times) > 0 {
@@ -171,22 +171,22 @@ func (f *forecaster) Step(in *engine.Inputs, look []engine.Lookup, params *engin
 }
 
 // Predict implements engine.Stepper.
-func (f *forecaster) Predict(dst []float32, _ *engine.Inputs, look []engine.Lookup, params *engine.Params) {
+func (f *forecastStepper) Predict(dst []float32, _ *engine.Inputs, look []engine.Lookup, params *engine.Params) {
 	f.predictServedEnsemble(&f.derived, look, params)
 	copy(dst, f.addBaseForecasts(nil).Predictions)
 }
 
 // Evaluate implements engine.Stepper.
-func (f *forecaster) Evaluate(in *engine.Inputs, look []engine.Lookup, params *engine.Params) *engine.Result {
+func (f *forecastStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, params *engine.Params) *engine.Result {
 	f.predictServedEnsemble(&f.derived, look, params)
 	return f.addBaseForecasts(in.Labels[:in.N])
 }
 
 // addBaseForecasts adds the embedded stepper's predictions to the bases. It computes the losses unless labels is nil.
-func (f *forecaster) addBaseForecasts(labels []float32) *engine.Result {
+func (f *forecastStepper) addBaseForecasts(labels []float32) *engine.Result {
 	res, floor := &f.result, f.plan.minPrediction(f.view.blend.labels.least)
-	res.Predictions, res.Losses = grow(res.Predictions, len(f.bases)), grow(res.Losses, len(labels))
-	next, share := 0, f.view.errors.learnerShare()
+	res.Predictions, res.Losses = resizeSlice(res.Predictions, len(f.bases)), resizeSlice(res.Losses, len(labels))
+	next, share := 0, f.view.errors.learnerScoreFactor()
 	for i, value := range f.bases {
 		if next < len(f.trained) && f.trained[next] == i {
 			value += share * f.mixed[next]
@@ -205,9 +205,9 @@ func (f *forecaster) addBaseForecasts(labels []float32) *engine.Result {
 // halfShareRows is the number of independent errors after which half of the learner's score is added to the base.
 const halfShareRows = 20
 
-// learnerShare returns the factor of the learner's score. It is well below 1 for a short series whose errors come in
+// learnerScoreFactor returns the factor of the learner's score. It is well below 1 for a short series whose errors come in
 // long runs, because the learner fits single runs.
-func (e *errorState) learnerShare() float64 {
+func (e *errorHistograms) learnerScoreFactor() float64 {
 	rows := float64(e.rows) * e.effectiveSampleShare()
 	return rows / (rows + halfShareRows)
 }
@@ -216,10 +216,10 @@ func (e *errorState) learnerShare() float64 {
 // learner that has seen the rows just before looks much better in training than it does in serving. The ensemble is
 // therefore fitted to the scores of the weights with which the epoch began. The network has no such copy, and is not used.
 
-// scorePast writes the scores of those weights to the delta. forward must have run.
-func (s *stepper) scorePast(n int) {
+// scoreWithEpochStartWeights writes the scores of those weights to the delta. forward must have run.
+func (s *stepper) scoreWithEpochStartWeights(n int) {
 	p, d, past := s.plan, &s.delta, s.view.past
-	d.past = grow(d.past, 2*n)
+	d.past = resizeSlice(d.past, 2*n)
 	for i := range n {
 		var z [headSize]float64
 		copy(z[:], s.z[i*headSize:])

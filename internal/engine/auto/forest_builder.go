@@ -15,14 +15,14 @@ const (
 
 // forestBuilder builds the trees of each class from rows [first, next). It reads no state that later rows change.
 type forestBuilder struct {
-	lastRows              // state of the row buffer at the end of the training range
-	first, next int64     // range of training rows, as positions among all rows ever added to the buffer
-	offs        []float64 // offset subtracted from the labels, indexed by class
-	old         []forest
-	anew        bool // true to grow new trees, false to refit only the leaves
-	unseen      int  // number of rows at the end that arrived after the old trees were built
-	effort      treeBudget
-	places      []int32 // position of each training row in the ring buffer
+	recentRowBuffer           // state of the row buffer at the end of the training range
+	first, next     int64     // range of training rows, as positions among all rows ever added to the buffer
+	offs            []float64 // offset subtracted from the labels, indexed by class
+	old             []forest
+	anew            bool // true to grow new trees, false to refit only the leaves
+	unseen          int  // number of rows at the end that arrived after the old trees were built
+	effort          treeBudget
+	places          []int32 // position of each training row in the ring buffer
 
 	forests []forest
 	done    chan struct{}
@@ -31,7 +31,7 @@ type forestBuilder struct {
 // run builds the forests. A class with too few positive or negative rows keeps its old forest.
 func (g *forestBuilder) run() {
 	n := int(g.next - g.first)
-	rows := boosting{
+	rows := boostingData{
 		n: n, targets: make([]float32, n), weights: make([]float32, n), scores: make([]float32, n), regression: g.plan.regression, treeBudget: g.effort,
 	}
 	g.places = make([]int32, n)
@@ -43,7 +43,7 @@ func (g *forestBuilder) run() {
 		with, total, sum, squares := 0, 0.0, 0.0, 0.0
 		for i := range n {
 			at := int(g.places[i])
-			y, w := g.plan.target(g.labels[at], k)-g.offs[k], float64(g.weights[at])
+			y, w := g.plan.trainingTarget(g.labels[at], k)-g.offs[k], float64(g.weights[at])
 			rows.targets[i], rows.weights[i] = float32(y), g.weights[at]
 			total, sum, squares = total+w, sum+w*y, squares+w*y*y
 			if y > 0 {
@@ -70,7 +70,7 @@ func (g *forestBuilder) run() {
 		}
 		f := &g.forests[k]
 		if g.anew || len(f.leaves) == 0 {
-			*f = g.grow(k, &rows, mean, g.totalRate(k, f))
+			*f = g.grow(k, &rows, mean, g.totalLearningRate(k, f))
 		} else {
 			*f = g.refit(k, &rows, f)
 		}
@@ -88,10 +88,10 @@ const minValidationRows, maxValidationRows = 20, 4096
 // minGain is the fraction of the squared error that trees must save per unit of learning rate.
 const minGain = 0.001
 
-// totalRate returns the total learning rate for the next trees of class k. It implements early stopping: the old trees
+// totalLearningRate returns the total learning rate for the next trees of class k. It implements early stopping: the old trees
 // are validated on the rows that arrived after them. The new trees have more rows, so they get a somewhat larger total
 // rate than was best for the old ones.
-func (g *forestBuilder) totalRate(k int, old *forest) float64 {
+func (g *forestBuilder) totalLearningRate(k int, old *forest) float64 {
 	trees := old.trees()
 	switch {
 	case trees == 0:
@@ -99,7 +99,7 @@ func (g *forestBuilder) totalRate(k int, old *forest) float64 {
 	case g.unseen < max(minValidationRows, len(g.places)/16):
 		return old.rate * float64(trees)
 	}
-	p, v, fallen := g.plan, make([]sortableFloat, g.plan.treeInputs()), make([]uint8, trees)
+	p, v, fallen := g.plan, make([]sortableFloat, g.plan.treeInputCount()), make([]uint8, trees)
 	// gains holds the loss that each tree saves, given the earlier trees. squares is the sum of the whole forest's
 	// squared residuals.
 	gains, squares := make([]float64, trees), 0.0
@@ -107,19 +107,19 @@ func (g *forestBuilder) totalRate(k int, old *forest) float64 {
 		at := int(g.places[i])
 		old.fillInputs(v, g.row(at, k))
 		old.findLeaves(fallen, v)
-		y, w, score := p.target(g.labels[at], k)-g.offs[k], float64(g.weights[at]), old.base
+		y, w, score := p.trainingTarget(g.labels[at], k)-g.offs[k], float64(g.weights[at]), old.base
 		for t, leaf := range fallen {
 			step := float64(old.leaves[t*leaves+int(leaf)])
 			// Use the score halfway through this tree's step: the gradient there, times the step, approximates the
 			// decrease of the loss.
 			predicted := score + step/2
 			if !p.regression {
-				predicted = float64(logistic(float32(predicted)))
+				predicted = float64(fastSigmoid(float32(predicted)))
 			}
 			gains[t] += w * (y - predicted) * step
 			score += step
 		}
-		miss, _ := p.residual(score, y)
+		miss, _ := p.residualAndHessian(score, y)
 		squares += w * miss * miss
 	}
 	helped, sum, most := 0, 0.0, 0.0
@@ -133,10 +133,10 @@ func (g *forestBuilder) totalRate(k int, old *forest) float64 {
 
 // refit returns f with its leaf values recomputed from the current rows. It refits the trees in the order in which they
 // were grown.
-func (g *forestBuilder) refit(k int, rows *boosting, f *forest) forest {
+func (g *forestBuilder) refit(k int, rows *boostingData, f *forest) forest {
 	out := forest{rate: f.rate, splits: f.splits, ranks: f.ranks, leaves: make([]float32, len(f.leaves))}
 	fallen, one := make([]uint8, f.trees()*rows.n), make([]uint8, f.trees())
-	v := make([]sortableFloat, g.plan.treeInputs())
+	v := make([]sortableFloat, g.plan.treeInputCount())
 	for i := range rows.n {
 		f.fillInputs(v, g.row(int(g.places[i]), k))
 		f.findLeaves(one, v)
@@ -153,14 +153,14 @@ func (g *forestBuilder) refit(k int, rows *boosting, f *forest) forest {
 }
 
 // row returns the inputs for the trees of class k, read from the given position in the ring buffer.
-func (r *lastRows) row(at, k int) treeInput {
+func (r *recentRowBuffer) row(at, k int) treeInput {
 	groups := len(r.plan.treeGroups)
 	from := (at*r.plan.classes + k) * groups
 	return treeInput{r.numbers[at*r.plan.numbers : (at+1)*r.plan.numbers], r.codes[at*groups : (at+1)*groups], r.averages[from : from+groups]}
 }
 
 // grow returns a new forest for class k, including the category ranks that its trees use.
-func (g *forestBuilder) grow(k int, rows *boosting, mean, reach float64) forest {
+func (g *forestBuilder) grow(k int, rows *boostingData, mean, reach float64) forest {
 	p := g.plan
 	trees, rate := g.effort.divideLearningRate(reach)
 	rows.rate = rate
@@ -175,13 +175,13 @@ func (g *forestBuilder) grow(k int, rows *boosting, mean, reach float64) forest 
 					column[i] = missing
 				}
 			}
-			rows.binColumn(j, column, quantiles(column))
+			rows.binColumn(j, column, quantileBinEdges(column))
 		}
 	}
 	for c := range p.treeGroups {
 		var edges []float32
 		if codes := g.rankCategories(c, rows, mean); codes != nil {
-			f.ranks[c] = newRanks(codes)
+			f.ranks[c] = newCategoryRanks(codes)
 			for i, at := range g.places {
 				column[i] = f.ranks[c].of(g.codes[int(at)*len(p.treeGroups)+c])
 			}
@@ -192,17 +192,17 @@ func (g *forestBuilder) grow(k int, rows *boosting, mean, reach float64) forest 
 			for i, at := range g.places {
 				column[i] = g.averages[(int(at)*p.classes+k)*len(p.treeGroups)+c]
 			}
-			edges = quantiles(column)
+			edges = quantileBinEdges(column)
 		}
 		rows.binColumn(p.numbers+c, column, edges)
 	}
-	rows.grow(&f, uint64(g.next))
+	rows.growForest(&f, uint64(g.next))
 	return f
 }
 
 // rankCategories returns the categories of a sparse field, ordered by their mean label. It returns nil if there are more than
 // maxCategories.
-func (g *forestBuilder) rankCategories(c int, rows *boosting, mean float64) []uint32 {
+func (g *forestBuilder) rankCategories(c int, rows *boostingData, mean float64) []uint32 {
 	type category struct {
 		code      uint32
 		sum, rows float64
@@ -234,9 +234,9 @@ func (g *forestBuilder) rankCategories(c int, rows *boosting, mean float64) []ui
 	return codes
 }
 
-// quantiles returns up to mostEdges ascending bin edges for a column. Each edge lies halfway between two of the
+// quantileBinEdges returns up to mostEdges ascending bin edges for a column. Each edge lies halfway between two of the
 // column's values.
-func quantiles(column []float32) []float32 {
+func quantileBinEdges(column []float32) []float32 {
 	every := max(1, len(column)/quantileOf)
 	some := make([]float32, 0, len(column)/every+1)
 	for i := 0; i < len(column); i += every {

@@ -17,11 +17,11 @@ func (s *stepper) hideNewestLabels(params *engine.Params) *engine.Params {
 		return params
 	}
 	stamp := engine.EpochStamp(s.view.epoch)
-	s.settled.Dense, s.settled.Rows = params.Dense, grow(s.settled.Rows, len(params.Rows))
+	s.settled.Dense, s.settled.Rows = params.Dense, resizeSlice(s.settled.Rows, len(params.Rows))
 	for t, from := range params.Rows {
-		dim := s.plan.dim(t)
-		whole := engine.DatedDim(dim)
-		rows := grow(s.settled.Rows[t], len(from)/whole*dim)
+		dim := s.plan.tableRowLen(t)
+		whole := engine.EpochSumRowLen(dim)
+		rows := resizeSlice(s.settled.Rows[t], len(from)/whole*dim)
 		for at := 0; len(from) > 0; from = from[whole:] {
 			for _, x := range engine.SumsBeforeEpoch(from[:whole], stamp) { // rows are too short for copy to pay
 				rows[at] = x
@@ -33,24 +33,24 @@ func (s *stepper) hideNewestLabels(params *engine.Params) *engine.Params {
 	return &s.settled
 }
 
-// withEmbargo scores a batch and computes the updates for class k in a job with a label delay. It replaces stepInOrder
+// stepWithLabelDelay scores a batch and computes the updates for class k in a job with a label delay. It replaces stepRowByRow
 // and scoreWords there. The argument dated holds the parameters as pulled, and settled holds them without the labels of
 // the current epoch.
-func (s *stepper) withEmbargo(k int, in *engine.Inputs, look []engine.Lookup, dated, settled *engine.Params) {
+func (s *stepper) stepWithLabelDelay(k int, in *engine.Inputs, look []engine.Lookup, dated, settled *engine.Params) {
 	p, h := s.plan, &s.view.heads[k]
 	if len(p.texts) > 0 {
 		// Gradient steps computed from the word weights at the start of the epoch would add up over the epoch and
 		// overshoot. So the steps use the current weights, and only the ensemble's score uses those from the epoch's
 		// start.
-		s.scoreWords(k, in, look, dated.Rows[words], engine.DatedDim(p.dim(words)), true)
-		s.scoreWords(k, in, look, settled.Rows[words], p.dim(words), false)
+		s.scoreWords(k, in, look, dated.Rows[words], engine.EpochSumRowLen(p.tableRowLen(words)), true)
+		s.scoreWords(k, in, look, settled.Rows[words], p.tableRowLen(words), false)
 	}
-	s.mixServed(k, in)
+	s.scoreServedEnsemble(k, in)
 	if p.forecasts > 0 {
-		s.scorePast(in.N)
+		s.scoreWithEpochStartWeights(in.N)
 	}
-	update := s.startClassDelta(k, in.N)
-	dim, grads, index := p.dim(values), s.res.RowGrads[values], look[values].Index
+	update := s.startClassUpdate(k, in.N)
+	dim, grads, index := p.tableRowLen(values), s.res.RowGrads[values], look[values].Index
 	for i := range in.N {
 		for part, a := range s.scores[i][:p.parts] {
 			update.scores[i*p.parts+part] = float32(a)
@@ -58,7 +58,7 @@ func (s *stepper) withEmbargo(k int, in *engine.Inputs, look []engine.Lookup, da
 		if s.delta.unset {
 			continue
 		}
-		w, y := s.weights[i], p.target(in.Labels[i], k)-h.off
+		w, y := s.weights[i], p.trainingTarget(in.Labels[i], k)-h.off
 		for _, u := range index[in.Offsets[i*in.Fields]:in.Offsets[i*in.Fields+p.columns]] {
 			row := grads[int(u)*dim+k*countDim:]
 			row[0] += float32(w)
@@ -67,14 +67,14 @@ func (s *stepper) withEmbargo(k int, in *engine.Inputs, look []engine.Lookup, da
 	}
 }
 
-// dateGradients converts the gradients of plain rows to the layout of engine.EpochSumRule rows.
-func (s *stepper) dateGradients() {
+// toEpochSumGradients converts the gradients of plain rows to the layout of engine.EpochSumRule rows.
+func (s *stepper) toEpochSumGradients() {
 	stamp := engine.EpochStamp(s.view.epoch)
 	for t, grads := range s.res.RowGrads {
-		dim := s.plan.dim(t)
-		n, whole := len(grads)/dim, engine.DatedDim(dim)
+		dim := s.plan.tableRowLen(t)
+		n, whole := len(grads)/dim, engine.EpochSumRowLen(dim)
 		s.plainGrads = append(s.plainGrads[:0], grads...)
-		grads = grow(grads, n*whole)
+		grads = resizeSlice(grads, n*whole)
 		clear(grads)
 		for u := range n {
 			for k, x := range s.plainGrads[u*dim : (u+1)*dim] {
@@ -86,8 +86,8 @@ func (s *stepper) dateGradients() {
 	}
 }
 
-// switchEmbargo converts the state to plan p, which adds a label delay to the current plan or removes it.
-func (l *learnedState) switchEmbargo(p *plan) {
+// switchLabelDelay converts the state to plan p, which adds a label delay to the current plan or removes it.
+func (l *learnedState) switchLabelDelay(p *paramLayout) {
 	l.plan, l.epoch, l.epochs = p, 0, labelDelayEpochs{began: l.rows}
 	l.schedule = newTreeSchedule(p)
 	l.postponeTrees()
@@ -110,7 +110,7 @@ func (m *Model) ConvertRow(table int, dst, src []float32) {
 	p := m.plan
 	clear(dst)
 	if table != values {
-		copy(dst, src[:p.dim(table)])
+		copy(dst, src[:p.tableRowLen(table)])
 		return
 	}
 	from := countDim
@@ -118,6 +118,6 @@ func (m *Model) ConvertRow(table int, dst, src []float32) {
 		from = valueDim
 	}
 	for k := range p.classes {
-		copy(dst[k*p.valueDim():], src[k*from:k*from+countDim])
+		copy(dst[k*p.valueEntriesPerClass():], src[k*from:k*from+countDim])
 	}
 }

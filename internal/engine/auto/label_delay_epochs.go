@@ -55,7 +55,7 @@ func (e *labelDelayEpochs) encodeOrDecode(c *codec) {
 // Partitions that are read independently can be at different times, so each is measured from its own first batch. The epoch has lasted
 // once the partitions with more than half of its rows have passed the delay: an idle partition cannot hold it open, and a sparse one cannot
 // cut it short. A step back in time counts like a step forward, so one wrong time in the future does not stop the epochs.
-func (e *labelDelayEpochs) recordBatchTime(d *delta, delay int64) bool {
+func (e *labelDelayEpochs) recordBatchTime(d *stateUpdate, delay int64) bool {
 	at, found := slices.BinarySearchFunc(e.clocks, d.partition, func(k partitionProgress, p int) int { return cmp.Compare(k.partition, p) })
 	if !found {
 		e.clocks = slices.Insert(e.clocks, at, partitionProgress{partition: d.partition, from: d.time})
@@ -77,7 +77,7 @@ func (e *labelDelayEpochs) recordBatchTime(d *delta, delay int64) bool {
 }
 
 // advanceEpoch begins the next epoch if the batch that was just merged ends the current one.
-func (l *learnedState) advanceEpoch(d *delta) {
+func (l *learnedState) advanceEpoch(d *stateUpdate) {
 	delay, e := l.plan.delay, &l.epochs
 	longest := (e.began - l.born + epochGrowth - 1) / epochGrowth
 	switch {
@@ -88,15 +88,15 @@ func (l *learnedState) advanceEpoch(d *delta) {
 	}
 	timed := delay.Time > 0 && d.time != engine.NoTime
 	if timed && e.recordBatchTime(d, delay.Time.Milliseconds()) || l.rows-e.began >= longest {
-		l.nextEpoch()
+		l.advanceLabelDelayEpoch()
 		if timed {
 			e.clocks = append(e.clocks, partitionProgress{partition: d.partition, from: d.time})
 		}
 	}
 }
 
-// nextEpoch makes the labels of all rows so far visible.
-func (l *learnedState) nextEpoch() {
+// advanceLabelDelayEpoch makes the labels of all rows so far visible.
+func (l *learnedState) advanceLabelDelayEpoch() {
 	if l.plan.forecasts > 0 {
 		l.past = append(append(l.past[:0], l.heads[0].slow...), l.heads[0].pairs...)
 	}

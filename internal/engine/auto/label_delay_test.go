@@ -145,9 +145,9 @@ func TestEmbargoKeepsLastingWords(t *testing.T) {
 
 // epochsOf returns the number of epochs that begin in 1,000 batches of 10 rows, in a job that has learned age rows.
 func epochsOf(delay tidemill.Delay, age int64, batch func(i int) (partition int, ms int64)) int64 {
-	l := &learnedState{publicState: &publicState{plan: &plan{delay: delay}, rows: age}, epochs: labelDelayEpochs{began: age}}
+	l := &learnedState{publicState: &publicState{plan: &paramLayout{delay: delay}, rows: age}, epochs: labelDelayEpochs{began: age}}
 	for i := range 1000 {
-		d := delta{rows: 10}
+		d := stateUpdate{rows: 10}
 		d.partition, d.time = batch(i)
 		l.rows += 10
 		l.advanceEpoch(&d)
@@ -240,7 +240,7 @@ func TestRestoredUnderAnEmbargo(t *testing.T) {
 	for b := 0; b < r.len(); b += 20 {
 		if b%220 == 0 {
 			whole, recent := state(restored.learned)
-			l, err := loadLearned(restored.m.plan, whole)
+			l, err := decodeLearnedState(restored.m.plan, whole)
 			if err == nil {
 				err = l.LoadRecent(recent)
 			}

@@ -23,7 +23,7 @@ type learnedState struct {
 	epochs   labelDelayEpochs // progress of the current epoch; used only with a label delay
 	born     int64            // row count from which the job's age is measured
 
-	delta   delta
+	delta   stateUpdate
 	scratch []float64
 	sorted  []float32
 }
@@ -46,10 +46,10 @@ type classState struct {
 	lean        float64 // fraction of the served ensemble's weight that moves to the trees; 0 except at the end of a job
 }
 
-func newLearned(p *plan) *learnedState {
-	l := &learnedState{publicState: newView(p), columns: make([]column, p.numbers), classes: make([]classState, p.classes), gains: make([]float64, p.columns), next: firstChoice}
+func newLearnedState(p *paramLayout) *learnedState {
+	l := &learnedState{publicState: newPublicState(p), columns: make([]column, p.numbers), classes: make([]classState, p.classes), gains: make([]float64, p.columns), next: firstChoice}
 	for j := range l.columns {
-		l.columns[j] = column{next: p.firstEdges(), ring: make([]float32, recent)}
+		l.columns[j] = column{next: p.valuesForFirstBucketEdges(), ring: make([]float32, recent)}
 	}
 	spread := 8.0
 	if p.regression {
@@ -59,7 +59,7 @@ func newLearned(p *plan) *learnedState {
 		c := &l.classes[k]
 		c.slow = newSolver(p.inputs, 10, spread/float64(p.inputs))
 		c.pairs = newSolver(headSize, 0.1, 0.1)
-		c.served = newMix(p.servedSize)
+		c.served = newEnsemble(p.servedSize)
 		l.updateClassWeights(k)
 	}
 	l.requestPerRowUpdates(20 * int64(p.inputs))
@@ -157,7 +157,7 @@ func formatWithRestarts(format uint64) uint64 {
 }
 
 // encodeOrDecodeFormat reads or writes the format number, and records in c which optional fields follow.
-func (p *plan) encodeOrDecodeFormat(c *codec, format uint64) {
+func (p *paramLayout) encodeOrDecodeFormat(c *codec, format uint64) {
 	switch {
 	case format > formatDelta:
 	case p.hasLabelDelay():
@@ -183,7 +183,7 @@ func (p *plan) encodeOrDecodeFormat(c *codec, format uint64) {
 // AppendBinary implements engine.LearnedState.
 func (l *learnedState) AppendBinary(dst []byte) ([]byte, error) {
 	c := codec{data: dst, writing: true, restarted: l.restarts != nil}
-	l.walkErrors(&c)
+	l.encodeOrDecodeErrorHistograms(&c)
 	l.plan.encodeOrDecodeFormat(&c, formatState)
 	l.encodeOrDecode(&c)
 	return c.data, c.err
@@ -198,13 +198,13 @@ func (l *learnedState) Frozen() uint64 { return l.grown.number }
 // AppendPublicSince implements engine.PartlyFrozenState.
 func (l *learnedState) AppendPublicSince(dst []byte, known uint64) ([]byte, error) {
 	c := codec{data: dst, writing: true, restarted: l.restarts != nil}
-	l.walkErrors(&c)
+	l.encodeOrDecodeErrorHistograms(&c)
 	l.plan.encodeOrDecodeFormat(&c, formatState)
 	l.publicState.encodeOrDecode(&c, known)
 	return c.data, c.err
 }
 
-// AppendRecent implements engine.RecentKeeper.
+// AppendRecent implements engine.TrainingDataKeeper.
 func (l *learnedState) AppendRecent(dst []byte) ([]byte, error) {
 	if l.plan.parts == boosted {
 		return dst, nil
@@ -215,7 +215,7 @@ func (l *learnedState) AppendRecent(dst []byte) ([]byte, error) {
 	return c.data, c.err
 }
 
-// LoadRecent implements engine.RecentKeeper.
+// LoadRecent implements engine.TrainingDataKeeper.
 func (l *learnedState) LoadRecent(data []byte) error {
 	if l.plan.parts == boosted && len(data) == 0 {
 		return nil
@@ -231,15 +231,15 @@ func (l *learnedState) LoadRecent(data []byte) error {
 	return nil
 }
 
-// loadLearned decodes a state for plan p. It also converts the state of a job without trees, and that of a job that
+// decodeLearnedState decodes a state for plan p. It also converts the state of a job without trees, and that of a job that
 // differs in whether it has a label delay.
-func loadLearned(p *plan, data []byte) (*learnedState, error) {
-	c, first := codec{data: data}, newView(p)
-	first.walkErrors(&c)
+func decodeLearnedState(p *paramLayout, data []byte) (*learnedState, error) {
+	c, first := codec{data: data}, newPublicState(p)
+	first.encodeOrDecodeErrorHistograms(&c)
 	if c.err != nil {
 		return nil, c.err
 	}
-	l, err := loadLearners(p, c.data)
+	l, err := decodeLearners(p, c.data)
 	if err != nil {
 		return nil, err
 	}
@@ -247,8 +247,8 @@ func loadLearned(p *plan, data []byte) (*learnedState, error) {
 	return l, nil
 }
 
-// loadLearners decodes the part of a state that follows the histograms of errors.
-func loadLearners(p *plan, data []byte) (*learnedState, error) {
+// decodeLearners decodes the part of a state that follows the histograms of errors.
+func decodeLearners(p *paramLayout, data []byte) (*learnedState, error) {
 	var format uint64
 	if len(data) >= 8 {
 		format = binary.LittleEndian.Uint64(data)
@@ -258,20 +258,20 @@ func loadLearners(p *plan, data []byte) (*learnedState, error) {
 	if p.hasLabelDelay() && undated || !p.hasLabelDelay() && p.parts > boosted && dated {
 		was := *p
 		was.delay = tidemill.Delay{Forever: !p.hasLabelDelay()}
-		l, err := loadLearners(&was, data)
+		l, err := decodeLearners(&was, data)
 		if err == nil {
-			l.switchEmbargo(p)
+			l.switchLabelDelay(p)
 		}
 		return l, err
 	}
 	if was := p.withoutTrees(); was != nil && format == formatState {
-		l, err := loadLearners(was, data)
+		l, err := decodeLearners(was, data)
 		if err == nil {
 			l.enableTrees(p)
 		}
 		return l, err
 	}
-	l := newLearned(p)
+	l := newLearnedState(p)
 	c := codec{data: data}
 	l.plan.encodeOrDecodeFormat(&c, formatState)
 	l.encodeOrDecode(&c)
@@ -292,7 +292,7 @@ func (l *learnedState) postponeTrees() {
 }
 
 // enableTrees converts the state of a job without trees to plan p, which has trees.
-func (l *learnedState) enableTrees(p *plan) {
+func (l *learnedState) enableTrees(p *paramLayout) {
 	l.plan = p
 	for k := range l.classes {
 		for range p.servedSize - boosted {
@@ -335,12 +335,12 @@ func (l *learnedState) Merge(data []byte) error {
 		// An empty last batch must still end its partition. Otherwise the final version would lack the labels of a
 		// whole epoch.
 		if d.final && l.plan.hasLabelDelay() {
-			l.endPartition()
+			l.markPartitionEnded()
 		}
 		return nil
 	}
 	if l.plan.parts > boosted {
-		l.adoptDueTrees(d.rows)
+		l.activateDueTrees(d.rows)
 	}
 	for i := range d.rows {
 		for j, x := range d.numbers[i*l.plan.numbers : (i+1)*l.plan.numbers] {
@@ -362,7 +362,7 @@ func (l *learnedState) Merge(data []byte) error {
 	for k := range l.classes {
 		l.classes[k].lean = 0
 		if l.errors != nil && !d.unset {
-			l.countErrors(d)
+			l.addToErrorHistograms(d)
 		}
 		l.countLabels(k, d)
 		l.updateClassWeights(k)
@@ -378,15 +378,15 @@ func (l *learnedState) Merge(data []byte) error {
 	l.weight = l.total / float64(l.rows)
 	if l.next > 0 && l.rows >= l.next {
 		if l.gather > 0 {
-			l.restartColumns()
+			l.resetHarmfulColumns()
 		}
-		l.choosePairs()
+		l.chooseColumnPairs()
 	}
 	if l.plan.hasLabelDelay() {
 		l.advanceEpoch(d)
 	}
 	if age := l.rows - l.born; l.plan.parts > boosted && age >= pruneAt && age-int64(d.rows) < pruneAt {
-		l.prune()
+		l.pruneColumnPairs()
 	}
 	if l.plan.parts > boosted && !d.unset {
 		l.schedule.add(d)
@@ -395,7 +395,7 @@ func (l *learnedState) Merge(data []byte) error {
 		}
 	}
 	if d.final {
-		l.endPartition()
+		l.markPartitionEnded()
 	}
 	if l.plan.parts > boosted {
 		l.startDueTrees()
@@ -427,14 +427,14 @@ func (l *learnedState) updateColumnStats(j int, x float32) {
 		l.low[j] = 1
 	}
 	if c.count >= c.next {
-		l.updateEdges(j)
+		l.updateBucketEdges(j)
 	}
 }
 
-// updateEdges computes the bucket edges of dense number j from its recent values. Once the ring of recent values is
+// updateBucketEdges computes the bucket edges of dense number j from its recent values. Once the ring of recent values is
 // full, the edges stay fixed, because learned weights depend on them. They are recomputed only if most values lie
 // outside them, which suggests that the column's unit has changed.
-func (l *learnedState) updateEdges(j int) {
+func (l *learnedState) updateBucketEdges(j int) {
 	c := &l.columns[j]
 	n := min(c.count, recent)
 	c.next = c.count + n
@@ -459,14 +459,14 @@ func (l *learnedState) updateEdges(j int) {
 }
 
 // countLabels adds a batch's labels to the label statistics of class k.
-func (l *learnedState) countLabels(k int, d *delta) {
+func (l *learnedState) countLabels(k int, d *stateUpdate) {
 	c, h := &l.classes[k], &l.heads[k]
 	if l.plan.regression && l.rows == 0 {
 		h.off = float64(d.labels[0])
 		h.least, h.greatest = h.off, h.off
 	}
 	for i, label := range d.labels {
-		y, w := l.plan.target(label, k), d.weights[i]
+		y, w := l.plan.trainingTarget(label, k), d.weights[i]
 		c.weight += w
 		if !l.plan.regression {
 			c.sum += w * y
@@ -487,7 +487,7 @@ func (l *learnedState) updateClassWeights(k int) {
 	c, h := &l.classes[k], &l.heads[k]
 	h.slow, h.pairs, h.served = c.slow.w, c.pairs.w, c.served.w
 	if c.lean > 0 {
-		h.served = shiftToTrees(c.served.w, c.lean)
+		h.served = shiftWeightsToTrees(c.served.w, c.lean)
 	}
 	if !l.plan.regression {
 		h.prior = (c.sum + 0.5) / (c.weight + 1)
@@ -513,18 +513,18 @@ const (
 )
 
 // updateClassSolvers updates the solvers of class k from a batch's delta.
-func (l *learnedState) updateClassSolvers(k int, d *delta) {
+func (l *learnedState) updateClassSolvers(k int, d *stateUpdate) {
 	c, h, update, p := &l.classes[k], &l.heads[k], &d.heads[k], l.plan
 	reach := p.maxScore()
 	at := func(i, part int) float64 { return float64(update.scores[i*p.parts+part]) }
-	y := func(i int) float64 { return p.target(d.labels[i], k) - h.off }
+	y := func(i int) float64 { return p.trainingTarget(d.labels[i], k) - h.off }
 	l.updateSolver(&c.slow, &update.slow, d, update.info, func(i int, x []float64) (g, info float64) {
-		g, info = p.residual(clip(dot(c.slow.w, x), reach), y(i))
+		g, info = p.residualAndHessian(clip(dot(c.slow.w, x), reach), y(i))
 		return p.clipResidual(g, h.sd, l.rows, 10*len(x)), info
 	})
 	if d.choice == l.choice {
 		l.updateSolver(&c.pairs, &update.pairs, d, update.info, func(i int, x []float64) (g, info float64) {
-			g, info = p.residual(clip(at(i, slow)+dot(c.pairs.w, x), reach), y(i))
+			g, info = p.residualAndHessian(clip(at(i, slow)+dot(c.pairs.w, x), reach), y(i))
 			return p.clipResidual(g, h.sd, l.rows, 10*len(x)), info
 		})
 	}
@@ -533,24 +533,24 @@ func (l *learnedState) updateClassSolvers(k int, d *delta) {
 		forgets = forgetServed
 	}
 	for i := range d.rows {
-		served := p.servedInputs(d, update, i, h.off)
+		served := p.servedEnsembleInputs(d, update, i, h.off)
 		now := [mostMixed]float64{update.sd, at(i, slow), at(i, paired), at(i, fast), at(i, network)}
 		copy(now[1+boosted:], served[boosted:p.servedSize])
-		if l.grown.of(k) != nil {
-			g, _ := p.residual(at(i, boosted), y(i))
+		if l.grown.forClass(k) != nil {
+			g, _ := p.residualAndHessian(at(i, boosted), y(i))
 			l.schedule.correlations[k].add(clip(g/update.sd, 3))
 		}
 		w := d.weights[i] * unit
 		if !p.hasLabelDelay() {
 			score := dot(h.now.w, now[:p.nowSize])
 			h.trusts[0] = h.trusts[0].afterLabel(p, l.rows, update.prior, update.sd, score, y(i), d.weights[i])
-			g, info := p.residual(score, y(i))
+			g, info := p.residualAndHessian(score, y(i))
 			g = p.clipResidual(g, update.sd, l.rows, mixClipRows)
 			h.now.step(now[:p.nowSize], w*g, w*info, forgetMix, update.info*unit, l.scratch[:p.nowSize])
 		}
 		score := dot(c.served.w, served[:p.servedSize])
 		h.trusts[1] = h.trusts[1].afterLabel(p, l.rows, update.prior, update.sd, score, y(i), d.weights[i])
-		g, info := p.residual(score, y(i))
+		g, info := p.residualAndHessian(score, y(i))
 		g = p.clipResidual(g, update.sd, l.rows, mixClipRows)
 		if p.renews {
 			l.schedule.rise.sum += w * g * g
@@ -559,8 +559,8 @@ func (l *learnedState) updateClassSolvers(k int, d *delta) {
 	}
 }
 
-// servedInputs returns the inputs of the served ensemble for row i of a batch.
-func (p *plan) servedInputs(d *delta, update *classDelta, i int, off float64) [mostMixed]float64 {
+// servedEnsembleInputs returns the inputs of the served ensemble for row i of a batch.
+func (p *paramLayout) servedEnsembleInputs(d *stateUpdate, update *classUpdate, i int, off float64) [mostMixed]float64 {
 	scores := update.scores[i*p.parts:][:p.parts]
 	mix := [mostMixed]float64{update.sd, float64(scores[slow]), float64(scores[paired]), float64(scores[network])}
 	for part := boosted; part < p.parts; part++ {
@@ -569,7 +569,7 @@ func (p *plan) servedInputs(d *delta, update *classDelta, i int, off float64) [m
 	if p.forecasts > 0 {
 		mix[1+slow], mix[1+paired] = float64(d.past[2*i]), float64(d.past[2*i+1])
 	}
-	p.mixEarlier(mix[p.parts:], d.numbers, i, off, mix[1+paired])
+	p.fillEarlierLabelInputs(mix[p.parts:], d.numbers, i, off, mix[1+paired])
 	return mix
 }
 
@@ -583,7 +583,7 @@ func (l *learnedState) requestPerRowUpdates(rows int64) {
 }
 
 // updateSolver applies a batch's sums to a solver. miss returns the solver's residual and Hessian for one row.
-func (l *learnedState) updateSolver(s *solver, from *sums, d *delta, unit float64, miss func(i int, x []float64) (g, info float64)) {
+func (l *learnedState) updateSolver(s *solver, from *sums, d *stateUpdate, unit float64, miss func(i int, x []float64) (g, info float64)) {
 	n := len(s.w)
 	if !from.every {
 		// If a batch carries more information than all earlier rows, as when a column begins to vary, one summed step
@@ -607,9 +607,9 @@ func (l *learnedState) updateSolver(s *solver, from *sums, d *delta, unit float6
 	}
 }
 
-// choosePairs selects the pairs of the most useful columns. A pair that stays selected keeps its position and its
+// chooseColumnPairs selects the pairs of the most useful columns. A pair that stays selected keeps its position and its
 // learned weights.
-func (l *learnedState) choosePairs() {
+func (l *learnedState) chooseColumnPairs() {
 	switch {
 	case l.next < l.gather:
 		l.next = l.gather

@@ -8,11 +8,11 @@ import "math"
 //
 //go:generate go run -C ../../kernel/gen . -pkg auto -out ../../engine/auto/asm_amd64.s -stubs ../../engine/auto/asm_amd64.go
 
-// dots sets dst[i] to the dot product of x and row i of rows.
-func dots(dst, rows, x []float64) {
+// dotEachRow sets dst[i] to the dot product of x and row i of rows.
+func dotEachRow(dst, rows, x []float64) {
 	rows = rows[:len(dst)*len(x)]
 	if !useAssembly || len(rows) == 0 {
-		dotsPlain(dst, rows, x)
+		dotEachRowGeneric(dst, rows, x)
 		return
 	}
 	done := len(dst) &^ 3
@@ -24,23 +24,23 @@ func dots(dst, rows, x []float64) {
 	}
 }
 
-func dotsPlain(dst, rows, x []float64) {
+func dotEachRowGeneric(dst, rows, x []float64) {
 	for i := range dst {
 		dst[i] = dot(rows[i*len(x):][:len(x)], x)
 	}
 }
 
-// addOuter adds sign·x·xᵀ to a square matrix.
-func addOuter(rows []float64, sign float64, x []float64) {
+// addOuterProduct adds sign·x·xᵀ to a square matrix.
+func addOuterProduct(rows []float64, sign float64, x []float64) {
 	rows = rows[:len(x)*len(x)]
 	if useAssembly && len(x) > 0 {
 		addOuterAVX2(&rows[0], &x[0], sign, len(x))
 		return
 	}
-	addOuterPlain(rows, sign, x)
+	addOuterProductGeneric(rows, sign, x)
 }
 
-func addOuterPlain(rows []float64, sign float64, x []float64) {
+func addOuterProductGeneric(rows []float64, sign float64, x []float64) {
 	for i := range x {
 		addScaled(rows[i*len(x):][:len(x)], sign*x[i], x)
 	}
@@ -53,10 +53,10 @@ func addMoments(sums, squares []float64, f, w float64, x []float64) {
 		addMomentsAVX2(&sums[0], &squares[0], &x[0], f, w, len(x))
 		return
 	}
-	addMomentsPlain(sums, squares, f, w, x)
+	addMomentsGeneric(sums, squares, f, w, x)
 }
 
-func addMomentsPlain(sums, squares []float64, f, w float64, x []float64) {
+func addMomentsGeneric(sums, squares []float64, f, w float64, x []float64) {
 	addScaled(sums, f, x)
 	for i, v := range x[:len(squares)] {
 		squares[i] += w * v * v
@@ -70,31 +70,31 @@ func toFloat32s(dst []float32, src []float64) {
 		narrowAVX2(&dst[0], &src[0], len(src))
 		return
 	}
-	narrowPlain(dst, src)
+	toFloat32sGeneric(dst, src)
 }
 
-func narrowPlain(dst []float32, src []float64) {
+func toFloat32sGeneric(dst []float32, src []float64) {
 	for i, x := range src {
 		dst[i] = float32(x)
 	}
 }
 
-// edgeCount holds the numbers of a column's bucket edges that are less than a value, and that are not greater.
-type edgeCount struct{ below, upTo uint8 }
+// bucketEdgeCounts holds the numbers of a column's bucket edges that are less than a value, and that are not greater.
+type bucketEdgeCounts struct{ below, upTo uint8 }
 
-// countEdges compares each number of a row with the edges of its column. edges is [len(row) × (buckets+1)].
-func countEdges(dst []edgeCount, edges, row []float32) {
+// countBucketEdges compares each number of a row with the edges of its column. edges is [len(row) × (buckets+1)].
+func countBucketEdges(dst []bucketEdgeCounts, edges, row []float32) {
 	dst, edges = dst[:len(row)], edges[:len(row)*(buckets+1)]
 	if useAssembly && len(row) > 0 {
 		countEdgesAVX2(&dst[0].below, &edges[0], &row[0], len(row))
 		return
 	}
-	countEdgesPlain(dst, edges, row)
+	countBucketEdgesGeneric(dst, edges, row)
 }
 
-func countEdgesPlain(dst []edgeCount, edges, row []float32) {
+func countBucketEdgesGeneric(dst []bucketEdgeCounts, edges, row []float32) {
 	for j, x := range row {
-		var n edgeCount
+		var n bucketEdgeCounts
 		for _, e := range edges[j*(buckets+1):][:buckets+1] {
 			if e < x {
 				n.below++
@@ -107,18 +107,18 @@ func countEdgesPlain(dst []edgeCount, edges, row []float32) {
 	}
 }
 
-// backUnits propagates the gradient down of one row's score through the network's output layer, whose weights are out.
+// backpropOutputLayer propagates the gradient down of one row's score through the network's output layer, whose weights are out.
 // It adds to the weights' gradients dOut, and writes the units' gradients to back. hid holds the row's activations.
-func backUnits(back, dOut, hid, out []float32, down float32) {
+func backpropOutputLayer(back, dOut, hid, out []float32, down float32) {
 	back, dOut, hid, out = back[:units], dOut[:units], hid[:units], out[:units]
 	if useAssembly {
 		backUnitsAVX2(&back[0], &dOut[0], &hid[0], &out[0], down)
 		return
 	}
-	backUnitsPlain(back, dOut, hid, out, down)
+	backpropOutputLayerGeneric(back, dOut, hid, out, down)
 }
 
-func backUnitsPlain(back, dOut, hid, out []float32, down float32) {
+func backpropOutputLayerGeneric(back, dOut, hid, out []float32, down float32) {
 	for q, a := range hid {
 		back[q] = 0
 		if a > 0 {
@@ -132,8 +132,8 @@ func backUnitsPlain(back, dOut, hid, out []float32, down float32) {
 var logisticConstants = [...]float32{-30, 30, -math.Log2E, math.Ln2, 1. / 720, 1. / 120, 1. / 24, 1. / 6, 1. / 2, 1, leastHessian}
 
 // gradients returns the weighted residual and the Hessian of every row. The result is valid until the next call.
-func (b *boosting) gradients() []gradPair {
-	b.all = grow(b.all, b.n)
+func (b *boostingData) gradients() []gradPair {
+	b.all = resizeSlice(b.all, b.n)
 	all, scores, targets, weights := b.all, b.scores[:b.n], b.targets[:b.n], b.weights[:b.n]
 	if b.regression {
 		for i, w := range weights {
@@ -154,22 +154,22 @@ func (b *boosting) gradients() []gradPair {
 
 // logisticGradient returns the weighted residual and the Hessian of a classifier's row.
 func logisticGradient(score, target, weight float32) gradPair {
-	q := logistic(score)
+	q := fastSigmoid(score)
 	return gradPair{weight * (target - q), weight * max(q*(1-q), leastHessian)}
 }
 
-// toCells writes to dst [len(rows) × len(tried)] the cell of each listed row in each of the tried columns. The assembly
+// fillHistogramCells writes to dst [len(rows) × len(tried)] the cell of each listed row in each of the tried columns. The assembly
 // does not check the row numbers and the columns.
-func (b *boosting) toCells(dst []uint16, rows []int32, tried []treeColumn) {
+func (b *boostingData) fillHistogramCells(dst []uint16, rows []int32, tried []treeColumn) {
 	dst = dst[:len(rows)*len(tried)]
 	if useAssembly && len(dst) > 0 {
 		toCellsAMD64(&dst[0], &rows[0], len(rows), &b.bins[0], b.columns, &tried[0].column, len(tried))
 		return
 	}
-	b.toCellsPlain(dst, rows, tried)
+	b.fillHistogramCellsGeneric(dst, rows, tried)
 }
 
-func (b *boosting) toCellsPlain(dst []uint16, rows []int32, tried []treeColumn) {
+func (b *boostingData) fillHistogramCellsGeneric(dst []uint16, rows []int32, tried []treeColumn) {
 	for r, i := range rows {
 		to, from := dst[r*len(tried):][:len(tried)], b.bins[int(i)*b.columns:][:b.columns]
 		for a := range to {
@@ -185,10 +185,10 @@ func addToHistogram(sums []gradPair, rows []int32, cells []uint16, k int, grads 
 		histogramAVX2(&sums[0][0], &rows[0], len(rows), &cells[0], k, &grads[0][0])
 		return
 	}
-	addToHistogramPlain(sums, rows, cells, k, grads)
+	addToHistogramGeneric(sums, rows, cells, k, grads)
 }
 
-func addToHistogramPlain(sums []gradPair, rows []int32, cells []uint16, k int, grads []gradPair) {
+func addToHistogramGeneric(sums []gradPair, rows []int32, cells []uint16, k int, grads []gradPair) {
 	for _, m := range rows {
 		g, h := grads[m][0], grads[m][1]
 		for _, cell := range cells[int(m)*k:][:k] {
@@ -208,11 +208,11 @@ func findLeaves(dst []uint8, trees []split, v []sortableFloat) {
 		findLeavesAMD64(&dst[0], (*int32)(&trees[0].at), (*int32)(&v[0]), n)
 		dst, trees = dst[n*group:], trees[n*group*splits:]
 	}
-	findLeavesPlain(dst, trees, v)
+	findLeavesGeneric(dst, trees, v)
 }
 
-// findLeavesPlain descends four trees at once, because each step within a tree depends on the previous one.
-func findLeavesPlain(dst []uint8, trees []split, v []sortableFloat) {
+// findLeavesGeneric descends four trees at once, because each step within a tree depends on the previous one.
+func findLeavesGeneric(dst []uint8, trees []split, v []sortableFloat) {
 	down := func(tree []split, at int) int { return 2*at + 1 + sortableGreaterBit(v[tree[at].column], tree[at].at) }
 	t := 0
 	for ; t+4 <= len(dst); t += 4 {
@@ -232,18 +232,18 @@ func findLeavesPlain(dst []uint8, trees []split, v []sortableFloat) {
 	}
 }
 
-// addLeaves adds to the score of each listed row the value of its leaf in one tree. The assembly does not check the row
+// addLeafValuesToScores adds to the score of each listed row the value of its leaf in one tree. The assembly does not check the row
 // numbers and the cuts' columns.
-func (b *boosting) addLeaves(rows []int32, cuts *[splits]binSplit, leaf []float32) {
+func (b *boostingData) addLeafValuesToScores(rows []int32, cuts *[splits]binSplit, leaf []float32) {
 	leaf = leaf[:leaves]
 	if n := len(rows) &^ 3; useAssembly && n > 0 {
 		addLeavesAMD64(&b.scores[0], &rows[0], n, &b.bins[0], b.columns, &cuts[0].column, &leaf[0])
 		rows = rows[n:]
 	}
-	b.addLeavesPlain(rows, cuts, leaf)
+	b.addLeafValuesToScoresGeneric(rows, cuts, leaf)
 }
 
-func (b *boosting) addLeavesPlain(rows []int32, cuts *[splits]binSplit, leaf []float32) {
+func (b *boostingData) addLeafValuesToScoresGeneric(rows []int32, cuts *[splits]binSplit, leaf []float32) {
 	for _, i := range rows {
 		row, at := b.bins[int(i)*b.columns:][:b.columns], 0
 		for range depth {

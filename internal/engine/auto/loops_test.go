@@ -50,15 +50,15 @@ func TestSolverLoopsEqualThePlainLoops(t *testing.T) {
 			draw := func(n int) []float64 { return numbers[float64](rng, n, odd) }
 			x, m, f, w := draw(n), rng.IntN(11), rng.NormFloat64(), rng.Float64()
 			rows := draw(m * n)
-			compareLoops(t, "dots", draw(m+guarded), func(d []float64) { dots(d, rows, x) }, func(d []float64) { dotsPlain(d, rows, x) })
-			compareLoops(t, "addOuter", draw(n*n+guarded), func(d []float64) { addOuter(d, -1, x) }, func(d []float64) { addOuterPlain(d, -1, x) })
+			compareLoops(t, "dots", draw(m+guarded), func(d []float64) { dotEachRow(d, rows, x) }, func(d []float64) { dotEachRowGeneric(d, rows, x) })
+			compareLoops(t, "addOuter", draw(n*n+guarded), func(d []float64) { addOuterProduct(d, -1, x) }, func(d []float64) { addOuterProductGeneric(d, -1, x) })
 			compareLoops(t, "addMoments", draw(2*n+guarded),
-				func(d []float64) { addMoments(d[:n], d[n:], f, w, x) }, func(d []float64) { addMomentsPlain(d[:n], d[n:], f, w, x) })
-			compareLoops(t, "narrow", numbers[float32](rng, n+guarded, false), func(d []float32) { toFloat32s(d, x) }, func(d []float32) { narrowPlain(d, x) })
+				func(d []float64) { addMoments(d[:n], d[n:], f, w, x) }, func(d []float64) { addMomentsGeneric(d[:n], d[n:], f, w, x) })
+			compareLoops(t, "narrow", numbers[float32](rng, n+guarded, false), func(d []float32) { toFloat32s(d, x) }, func(d []float32) { toFloat32sGeneric(d, x) })
 
 			hid, out, down := numbers[float32](rng, units, odd), numbers[float32](rng, units, odd), float32(f)
 			compareLoops(t, "backUnits", numbers[float32](rng, 2*units+guarded, odd),
-				func(d []float32) { backUnits(d[:units], d[units:], hid, out, down) }, func(d []float32) { backUnitsPlain(d[:units], d[units:], hid, out, down) })
+				func(d []float32) { backpropOutputLayer(d[:units], d[units:], hid, out, down) }, func(d []float32) { backpropOutputLayerGeneric(d[:units], d[units:], hid, out, down) })
 		}
 	}
 }
@@ -70,9 +70,9 @@ func TestCountEdgesEqualsThePlainLoop(t *testing.T) {
 		for j := 0; j < n; j += 2 {
 			row[j] = edges[j*(buckets+1)+rng.IntN(buckets+1)]
 		}
-		got, want := make([]edgeCount, n+guarded), make([]edgeCount, n+guarded)
-		countEdges(got[:n], edges, row)
-		countEdgesPlain(want[:n], edges, row)
+		got, want := make([]bucketEdgeCounts, n+guarded), make([]bucketEdgeCounts, n+guarded)
+		countBucketEdges(got[:n], edges, row)
+		countBucketEdgesGeneric(want[:n], edges, row)
 		if !slices.Equal(got, want) {
 			t.Fatalf("%d numbers:\n got %v\nwant %v", n, got, want)
 		}
@@ -80,8 +80,8 @@ func TestCountEdgesEqualsThePlainLoop(t *testing.T) {
 }
 
 // drawBoosting returns n rows with random bins, and a random list of some of them.
-func drawBoosting(rng *rand.Rand, n int, odd bool) (*boosting, []int32) {
-	b := &boosting{n: n, columns: 1 + rng.IntN(12)}
+func drawBoosting(rng *rand.Rand, n int, odd bool) (*boostingData, []int32) {
+	b := &boostingData{n: n, columns: 1 + rng.IntN(12)}
 	b.scores, b.targets, b.weights = numbers[float32](rng, n, odd), numbers[float32](rng, n, false), numbers[float32](rng, n, false)
 	for range n * b.columns {
 		b.bins = append(b.bins, uint8(min(rng.IntN(300), noValue)))
@@ -115,12 +115,12 @@ func TestGrowingLoopsEqualThePlainLoops(t *testing.T) {
 		tried, width := make([]treeColumn, rng.IntN(10)), 0
 		for a := range tried {
 			tried[a].column, tried[a].first = rng.IntN(b.columns), width
-			tried[a].assignCells(mostEdges, 1+rng.IntN(40), rng.Uint64())
+			tried[a].mergeBinsIntoCells(mostEdges, 1+rng.IntN(40), rng.Uint64())
 			width += tried[a].cells
 		}
 		cells, plainCells := make([]uint16, len(rows)*len(tried)+guarded), make([]uint16, len(rows)*len(tried)+guarded)
-		b.toCells(cells, rows, tried)
-		b.toCellsPlain(plainCells, rows, tried)
+		b.fillHistogramCells(cells, rows, tried)
+		b.fillHistogramCellsGeneric(plainCells, rows, tried)
 		if !slices.Equal(cells, plainCells) {
 			t.Fatalf("toCells of %d rows and %d columns:\n got %v\nwant %v", len(rows), len(tried), cells, plainCells)
 		}
@@ -131,7 +131,7 @@ func TestGrowingLoopsEqualThePlainLoops(t *testing.T) {
 		}
 		sums, plainSums := make([]gradPair, width+guarded), make([]gradPair, width+guarded)
 		addToHistogram(sums, node, cells, len(tried), grads)
-		addToHistogramPlain(plainSums, node, cells, len(tried), grads)
+		addToHistogramGeneric(plainSums, node, cells, len(tried), grads)
 		if !sameBits(flat(sums), flat(plainSums)) {
 			t.Fatalf("histogram of %d rows and %d columns:\n got %v\nwant %v", len(node), len(tried), sums, plainSums)
 		}
@@ -141,9 +141,11 @@ func TestGrowingLoopsEqualThePlainLoops(t *testing.T) {
 			cuts[i] = binSplit{column: uint16(rng.IntN(b.columns)), low: uint8(rng.IntN(2)), last: uint8(min(rng.IntN(280), noValue))}
 		}
 		leaf := numbers[float32](rng, leaves, false)
-		with := func(scores []float32) *boosting { return &boosting{columns: b.columns, bins: b.bins, scores: scores} }
+		with := func(scores []float32) *boostingData {
+			return &boostingData{columns: b.columns, bins: b.bins, scores: scores}
+		}
 		compareLoops(t, "addLeaves", numbers[float32](rng, b.n+guarded, false),
-			func(d []float32) { with(d).addLeaves(rows, &cuts, leaf) }, func(d []float32) { with(d).addLeavesPlain(rows, &cuts, leaf) })
+			func(d []float32) { with(d).addLeafValuesToScores(rows, &cuts, leaf) }, func(d []float32) { with(d).addLeafValuesToScoresGeneric(rows, &cuts, leaf) })
 	}
 }
 
@@ -162,7 +164,7 @@ func TestFindLeavesEqualsThePlainLoop(t *testing.T) {
 		}
 		got, want := make([]uint8, n+guarded), make([]uint8, n+guarded)
 		findLeaves(got[:n], trees, v)
-		findLeavesPlain(want[:n], trees, v)
+		findLeavesGeneric(want[:n], trees, v)
 		if !slices.Equal(got, want) {
 			t.Fatalf("%d trees:\n got %v\nwant %v", n, got, want)
 		}
@@ -188,8 +190,8 @@ func TestFillCountsTheEdgesBelow(t *testing.T) {
 		for i := 0; i < len(column); i += 5 {
 			column[i] = missing
 		}
-		edges := quantiles(column)
-		b := &boosting{n: len(column), columns: 2, bins: make([]uint8, 2*len(column)), edges: make([][]float32, 2)}
+		edges := quantileBinEdges(column)
+		b := &boostingData{n: len(column), columns: 2, bins: make([]uint8, 2*len(column)), edges: make([][]float32, 2)}
 		b.binColumn(1, column, edges)
 		for i, x := range column {
 			want, _ := slices.BinarySearch(edges, x)

@@ -11,7 +11,7 @@ import (
 
 // Model is a compiled plan. It implements engine.StatefulModel.
 type Model struct {
-	plan    *plan
+	plan    *paramLayout
 	level   kernel.Level
 	profile string
 }
@@ -19,7 +19,7 @@ type Model struct {
 // Compile builds the model for features of the given shape. level is the instruction level to compute with, and profile
 // the name of its numeric profile. Compile returns tidemill.ErrInvalid if there are too many features.
 func Compile(s *tidemill.Spec, shape engine.Shape, level kernel.Level, profile string) (*Model, error) {
-	p, err := newPlan(s, shape)
+	p, err := newParamLayout(s, shape)
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func (m *Model) Tables() []tidemill.TableSpec { return m.plan.tables() }
 func (m *Model) Tensors() []tidemill.TensorSpec { return m.plan.tensors() }
 
 // UsesField implements engine.Model. f is a field of the inputs that Derive returns.
-func (m *Model) UsesField(t, f int) bool { return m.plan.tableOf(f) == t }
+func (m *Model) UsesField(t, f int) bool { return m.plan.tableOfField(f) == t }
 
 // Outputs implements engine.Model.
 func (m *Model) Outputs() int { return m.plan.classes }
@@ -42,11 +42,11 @@ func (m *Model) Outputs() int { return m.plan.classes }
 func (m *Model) Profile() string { return m.profile }
 
 // NewLearned implements engine.StatefulModel.
-func (m *Model) NewLearned() engine.LearnedState { return newLearned(m.plan) }
+func (m *Model) NewLearned() engine.LearnedState { return newLearnedState(m.plan) }
 
 // LoadLearned implements engine.StatefulModel.
 func (m *Model) LoadLearned(data []byte) (engine.LearnedState, error) {
-	return loadLearned(m.plan, data)
+	return decodeLearnedState(m.plan, data)
 }
 
 // memory is the number of examples beyond which old ones fade from a table row (optim.Tally.Memory). For the averages
@@ -55,7 +55,7 @@ const memory = 500
 
 // TableRule implements engine.StatefulModel.
 func (m *Model) TableRule(table int) optim.Rule {
-	rule := optim.Tally{Size: m.plan.valueDim(), Memory: memory, Shares: !m.plan.regression}
+	rule := optim.Tally{Size: m.plan.valueEntriesPerClass(), Memory: memory, Shares: !m.plan.regression}
 	switch table {
 	case pairs:
 		rule = optim.Tally{Size: pairDim, Memory: memory}
@@ -75,7 +75,7 @@ func (m *Model) TensorRule(int) optim.Rule {
 
 // NewStepper implements engine.Model.
 func (m *Model) NewStepper() engine.Stepper {
-	s := &stepper{plan: m.plan, view: newView(m.plan), level: m.level, gemm: kernel.NewGemm(m.level)}
+	s := &stepper{plan: m.plan, view: newPublicState(m.plan), level: m.level, gemm: kernel.NewGemm(m.level)}
 	s.res.RowGrads, s.res.DenseGrads = make([][]float32, len(m.plan.tables())), make([][]float32, 2)
 	if len(m.plan.texts) > 0 {
 		s.isText = make([]bool, m.plan.groups)
@@ -87,7 +87,7 @@ func (m *Model) NewStepper() engine.Stepper {
 		s.res.DenseGrads[i] = make([]float32, t.Len())
 	}
 	if m.plan.forecasts > 0 {
-		return &forecaster{stepper: s}
+		return &forecastStepper{stepper: s}
 	}
 	return s
 }

@@ -8,7 +8,7 @@ import (
 
 // publicState is the public part of the learned state: the part that steppers need to compute predictions and updates.
 type publicState struct {
-	plan        *plan
+	plan        *paramLayout
 	rows        int64     // number of rows learned so far
 	perRowUntil int64     // row count up to which batches send single rows to the solvers instead of sums
 	weight      float64   // average row weight; 0 until a row has a positive weight
@@ -26,8 +26,8 @@ type publicState struct {
 	// restarts holds the row count at which each column, and then each pair, last restarted, or 0. It is nil until the
 	// first restart (column_reset.go).
 	restarts []int64
-	errors   *errorState // nil if the job has no quantiles
-	blend    blendState  // used only with series
+	errors   *errorHistograms   // nil if the job has no quantiles
+	blend    forecastBlendState // used only with series
 	// past holds the weights of the base learners named slow and pairs as they were when the epoch began; nil without series.
 	past []float64
 }
@@ -46,7 +46,7 @@ type classWeights struct {
 	trusts                     [2]ensembleLogOdds // log odds of the online and the served ensemble against the baseline
 }
 
-func newView(p *plan) *publicState {
+func newPublicState(p *paramLayout) *publicState {
 	v := &publicState{
 		plan: p, low: make([]float64, p.numbers), mean: make([]float64, p.numbers), invert: make([]float64, p.numbers),
 		edges: make([]float32, p.numbers*(buckets+1)), heads: make([]classWeights, p.classes),
@@ -55,12 +55,12 @@ func newView(p *plan) *publicState {
 		v.past = make([]float64, p.inputs+headSize)
 	}
 	if p.quantiles {
-		v.errors = new(errorState)
+		v.errors = new(errorHistograms)
 	}
 	v.blend.errors = make(series.Blend, series.BlendSize(p.forecasts))
 	for k := range v.heads {
 		h := &v.heads[k]
-		h.slow, h.pairs, h.served, h.now = make([]float64, p.inputs), make([]float64, headSize), make([]float64, p.servedSize), newMix(p.nowSize)
+		h.slow, h.pairs, h.served, h.now = make([]float64, p.inputs), make([]float64, headSize), make([]float64, p.servedSize), newEnsemble(p.nowSize)
 		h.trusts = [2]ensembleLogOdds{firstTrust, firstTrust}
 	}
 	return v
@@ -69,8 +69,8 @@ func newView(p *plan) *publicState {
 // mixVariance is the prior variance of an ensemble's weights.
 const mixVariance = 0.05
 
-// newMix returns an untrained ensemble, which gives all weight to the slow learner.
-func newMix(n int) solver {
+// newEnsemble returns an untrained ensemble, which gives all weight to the slow learner.
+func newEnsemble(n int) solver {
 	s := newSolver(n, mixVariance, mixVariance)
 	s.w[1] = 1
 	return s
@@ -115,7 +115,7 @@ func (v *publicState) encodeOrDecode(c *codec, known uint64) {
 	if c.aged {
 		c.int64(&v.gather)
 	}
-	v.walkRestarts(c)
+	v.encodeOrDecodeResets(c)
 	if v.plan.parts > boosted {
 		v.grown.encodeOrDecode(v.plan, c, known)
 	}
@@ -129,8 +129,8 @@ type distributionPosition struct {
 	z, rank, blank float64
 }
 
-// positionInColumn returns the position of x in column j, given the result of countEdges for it. x may be NaN or infinite.
-func (v *publicState) positionInColumn(j int, x float32, n edgeCount) distributionPosition {
+// positionInColumn returns the position of x in column j, given the result of countBucketEdges for it. x may be NaN or infinite.
+func (v *publicState) positionInColumn(j int, x float32, n bucketEdgeCounts) distributionPosition {
 	switch {
 	case x-x != 0: // x-x is non-zero only if x is NaN or infinite
 		return distributionPosition{code: buckets, blank: 1}
@@ -161,16 +161,16 @@ func (v *publicState) positionInColumn(j int, x float32, n edgeCount) distributi
 }
 
 // maxScore returns the largest allowed magnitude of a score.
-func (p *plan) maxScore() float64 {
+func (p *paramLayout) maxScore() float64 {
 	if p.regression {
 		return math.MaxFloat64
 	}
 	return 12
 }
 
-// residual returns the difference between label y and the prediction for score, and the Hessian of the loss at that
+// residualAndHessian returns the difference between label y and the prediction for score, and the Hessian of the loss at that
 // score.
-func (p *plan) residual(score, y float64) (g, h float64) {
+func (p *paramLayout) residualAndHessian(score, y float64) (g, h float64) {
 	if p.regression {
 		return y - score, 1
 	}
@@ -178,8 +178,8 @@ func (p *plan) residual(score, y float64) (g, h float64) {
 	return y - q, max(q*(1-q), 1e-4)
 }
 
-// target returns the training target of learner k for a label, before head.off is subtracted.
-func (p *plan) target(label float32, k int) float64 {
+// trainingTarget returns the training target of learner k for a label, before head.off is subtracted.
+func (p *paramLayout) trainingTarget(label float32, k int) float64 {
 	if p.classes == 1 {
 		return float64(label)
 	}
@@ -196,7 +196,7 @@ const mixClipRows = 50
 // clipResidual limits a regression residual before a solver uses it. This keeps one row from upsetting weights that
 // were fitted to few rows, or to labels with less variance. The limit starts at five standard deviations and grows with
 // the rows seen. The argument reach is the number of rows that adds one standard deviation.
-func (p *plan) clipResidual(miss, sd float64, rows int64, reach int) float64 {
+func (p *paramLayout) clipResidual(miss, sd float64, rows int64, reach int) float64 {
 	if !p.regression || p.plain {
 		return miss
 	}

@@ -34,9 +34,9 @@ const (
 	finalTried     = 20
 )
 
-// periodicEffort returns the effort for growing trees from n rows while the job is running.
-func (p *plan) periodicEffort(n int) treeBudget {
-	columns := p.treeInputs() / 2
+// periodicTreeEffort returns the effort for growing trees from n rows while the job is running.
+func (p *paramLayout) periodicTreeEffort(n int) treeBudget {
+	columns := p.treeInputCount() / 2
 	tried := min((columns+1)/2, mostTried)
 	trees := max(fewTrees, 2*min(max(periodicWork/columns, minPeriodicTrees), maxPeriodicTrees)/(p.classes+1))
 	return treeBudget{
@@ -45,9 +45,9 @@ func (p *plan) periodicEffort(n int) treeBudget {
 	}
 }
 
-// finalEffort returns the effort for a job's final trees. They are grown only once, so they get more work.
-func (p *plan) finalEffort(n int) treeBudget {
-	e, columns := p.periodicEffort(n), p.treeInputs()/2
+// finalTreeEffort returns the effort for a job's final trees. They are grown only once, so they get more work.
+func (p *paramLayout) finalTreeEffort(n int) treeBudget {
+	e, columns := p.periodicTreeEffort(n), p.treeInputCount()/2
 	tried := max(e.tried, min(columns-columns/8, finalTried))
 	// Count at least 4096 rows, because with fewer rows the cost of a tree depends mostly on its nodes.
 	trees := max(e.trees, min(finalTrees, finalWork/(max(n, 4096)*tried*p.classes)))

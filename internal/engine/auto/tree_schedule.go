@@ -16,7 +16,7 @@ const mostSeen = 1 << 56
 // treeSchedule decides when trees are built, and holds their training rows. Snapshots include this part of the state;
 // versions do not.
 type treeSchedule struct {
-	lastRows
+	recentRowBuffer
 	due   int64 // row count (lastRows.seen) at which the next build starts
 	steps int64 // number of builds so far
 	begun int64 // row count at which the pending build started; 0 if no build is pending
@@ -29,12 +29,12 @@ type treeSchedule struct {
 	paid int64 // row count up to which the budget for resetting the job's age is spent (age_reset.go)
 	rise lossRiseDetector
 
-	correlations []autocorrelation // autocorrelation of the trees' residuals, indexed by class
-	growth       *forestBuilder    // pending build; nil if none has been started
+	correlations []residualAutocorrelation // autocorrelation of the trees' residuals, indexed by class
+	growth       *forestBuilder            // pending build; nil if none has been started
 }
 
-func newTreeSchedule(p *plan) treeSchedule {
-	return treeSchedule{lastRows: *newLastRows(p), due: firstTrees, correlations: make([]autocorrelation, p.classes)}
+func newTreeSchedule(p *paramLayout) treeSchedule {
+	return treeSchedule{recentRowBuffer: *newRecentRowBuffer(p), due: firstTrees, correlations: make([]residualAutocorrelation, p.classes)}
 }
 
 func (s *treeSchedule) encodeOrDecode(c *codec) {
@@ -51,7 +51,7 @@ func (s *treeSchedule) encodeOrDecode(c *codec) {
 	for k := range s.correlations {
 		s.correlations[k].encodeOrDecode(c)
 	}
-	s.lastRows.encodeOrDecode(c)
+	s.recentRowBuffer.encodeOrDecode(c)
 	if c.err == nil && (s.due > mostSeen || s.seen > mostSeen) {
 		c.err = corrupt("the row count is out of range")
 	}
@@ -78,7 +78,7 @@ func (l *learnedState) startDueTrees() {
 	if s.begun == 0 || s.growth != nil {
 		return
 	}
-	g := l.newGrowth(s.begun, s.trainingRowCount(), l.plan.periodicEffort)
+	g := l.prepareForestBuild(s.begun, s.trainingRowCount(), l.plan.periodicTreeEffort)
 	g.anew, g.done = s.steps%2 == 0, make(chan struct{})
 	s.growth = g
 	go func() {
@@ -87,11 +87,11 @@ func (l *learnedState) startDueTrees() {
 	}()
 }
 
-// newGrowth prepares a build of new trees. It trains on the rows just before the position next, and the argument most
+// prepareForestBuild prepares a build of new trees. It trains on the rows just before the position next, and the argument most
 // limits their number.
-func (l *learnedState) newGrowth(next int64, most int, by func(rows int) treeBudget) *forestBuilder {
+func (l *learnedState) prepareForestBuild(next int64, most int, by func(rows int) treeBudget) *forestBuilder {
 	n := min(next-l.schedule.born, int64(most))
-	g := &forestBuilder{lastRows: l.schedule.lastRows, first: next - n, next: next, anew: true, effort: by(int(n)), old: l.grown.forests}
+	g := &forestBuilder{recentRowBuffer: l.schedule.recentRowBuffer, first: next - n, next: next, anew: true, effort: by(int(n)), old: l.grown.forests}
 	if made := l.schedule.made; made > 0 {
 		g.unseen = int(min(n, next-made))
 	}
@@ -110,7 +110,7 @@ func (l *learnedState) activateForests(forests []forest, relearn bool) {
 		if len(forests[k].leaves) == 0 {
 			continue
 		}
-		if first := l.grown.of(k) == nil; first || relearn {
+		if first := l.grown.forClass(k) == nil; first || relearn {
 			l.heads[k].now.prepareForTrees(first, boosted+1)
 			l.classes[k].served.prepareForTrees(first, boosted)
 		}
@@ -120,9 +120,9 @@ func (l *learnedState) activateForests(forests []forest, relearn bool) {
 	}
 }
 
-// adoptDueTrees waits for the pending trees and activates them, if adding the given number of rows would pass their
+// activateDueTrees waits for the pending trees and activates them, if adding the given number of rows would pass their
 // activation point.
-func (l *learnedState) adoptDueTrees(rows int) {
+func (l *learnedState) activateDueTrees(rows int) {
 	s := &l.schedule
 	if s.begun == 0 || s.seen+int64(rows) <= s.begun+int64(s.activationDelayRows()) {
 		return
@@ -132,11 +132,11 @@ func (l *learnedState) adoptDueTrees(rows int) {
 	l.activateForests(s.growth.forests, s.steps%4 == 0)
 	s.growth, s.begun, s.made = nil, 0, s.begun
 	s.steps++
-	s.setNextDue()
+	s.scheduleNextBuild()
 }
 
-// setNextDue sets the row at which the next build starts.
-func (s *treeSchedule) setNextDue() {
+// scheduleNextBuild sets the row at which the next build starts.
+func (s *treeSchedule) scheduleNextBuild() {
 	by := everyStep
 	if s.seen-s.born > int64(s.trainingRowCount()) {
 		by *= everyStep

@@ -85,7 +85,7 @@ func store(t testing.TB, l engine.LearnedState) (state, recent []byte) {
 	t.Helper()
 	state, err := l.AppendBinary(nil)
 	if err == nil {
-		recent, err = l.(engine.RecentKeeper).AppendRecent(nil)
+		recent, err = l.(engine.TrainingDataKeeper).AppendRecent(nil)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -98,7 +98,7 @@ func restore(t testing.TB, m *Model, state, recent []byte) engine.LearnedState {
 	t.Helper()
 	l, err := m.LoadLearned(state)
 	if err == nil {
-		err = l.(engine.RecentKeeper).LoadRecent(recent)
+		err = l.(engine.TrainingDataKeeper).LoadRecent(recent)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -197,7 +197,7 @@ func TestTreesAreSentOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(whole)-len(rest) < g.learned.(*learnedState).grown.of(0).trees()*leaves*4 {
+	if len(whole)-len(rest) < g.learned.(*learnedState).grown.forClass(0).trees()*leaves*4 {
 		t.Errorf("%d bytes without the trees, %d with them", len(rest), len(whole))
 	}
 	fresh := g.m.NewStepper().(engine.StatefulStepper)
@@ -245,7 +245,7 @@ func FuzzState(f *testing.F) {
 		if read, err := g.m.LoadLearned(state); !refused(err) {
 			l = read
 		}
-		refused(l.(engine.RecentKeeper).LoadRecent(recent))
+		refused(l.(engine.TrainingDataKeeper).LoadRecent(recent))
 		refused(l.Merge(delta))
 		refused(g.steps[0].Use(state))
 		state, recent = store(t, l)
@@ -256,12 +256,12 @@ func FuzzState(f *testing.F) {
 func BenchmarkGrow(b *testing.B) {
 	const n = 32768
 	r := wide(n, 13, 26, 1)
-	p := &plan{numbers: 13, groups: 26, columns: 39, classes: 1, parts: boosted + 1}
+	p := &paramLayout{numbers: 13, groups: 26, columns: 39, classes: 1, parts: boosted + 1}
 	for g := range 26 {
 		p.treeGroups = append(p.treeGroups, g)
 	}
-	l := newLastRows(p)
-	d := delta{rows: n, numbers: r.numbers, labels: r.labels, heads: []classDelta{{}}}
+	l := newRecentRowBuffer(p)
+	d := stateUpdate{rows: n, numbers: r.numbers, labels: r.labels, heads: []classUpdate{{}}}
 	for range n {
 		d.weights = append(d.weights, 1)
 	}
@@ -270,7 +270,7 @@ func BenchmarkGrow(b *testing.B) {
 		d.heads[0].averages = append(d.heads[0].averages, float32(id%7)+float32(id)/1e6)
 	}
 	l.add(&d)
-	g := forestBuilder{lastRows: *l, next: n, anew: true, effort: p.periodicEffort(n), old: make([]forest, 1), offs: make([]float64, 1)}
+	g := forestBuilder{recentRowBuffer: *l, next: n, anew: true, effort: p.periodicTreeEffort(n), old: make([]forest, 1), offs: make([]float64, 1)}
 	b.Run("anew", func(b *testing.B) {
 		for b.Loop() {
 			g.run()

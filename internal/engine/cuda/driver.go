@@ -19,42 +19,42 @@ const Name = "cuda"
 // Driver describes this machine's GPUs. The first call loads NVIDIA's driver library. If no GPU is usable, Err gives
 // the reason.
 func Driver() engine.Driver {
-	out := engine.Driver{Name: Name, Compile: Compile, Probe: probe}
-	d, err := local.open()
+	out := engine.Driver{Name: Name, Compile: Compile, Probe: probeAllGPUs}
+	d, err := local.openDriver()
 	if err != nil {
-		out.Err = tidemill.Invalid("%v", remedy(err), err)
+		out.Err = tidemill.Invalid("%v", driverErrorRemedy(err), err)
 		return out
 	}
 	out.Version = fmt.Sprintf("%d.%d", d.Version/1000, d.Version%1000/10)
 	for i, g := range d.Devices {
-		out.Devices = append(out.Devices, describe(d, i))
-		if p := profile(i); tooOld(g) == nil && !slices.Contains(out.Profiles, p) {
+		out.Devices = append(out.Devices, describeGPU(d, i))
+		if p := numericProfile(i); checkGPUSupported(g) == nil && !slices.Contains(out.Profiles, p) {
 			out.Profiles = append(out.Profiles, p)
 		}
 	}
 	if len(out.Profiles) == 0 {
-		err := tooOld(d.Devices[0])
-		out.Err = tidemill.Invalid("%v", remedy(err), err)
+		err := checkGPUSupported(d.Devices[0])
+		out.Err = tidemill.Invalid("%v", driverErrorRemedy(err), err)
 	}
 	return out
 }
 
-// describe returns a human-readable description of a GPU.
-func describe(d *driver.Driver, number int) string {
+// describeGPU returns a human-readable description of a GPU.
+func describeGPU(d *driver.Driver, number int) string {
 	g := d.Devices[number]
 	return fmt.Sprintf("%s:%d %s, %.1f GB", Name, number, g.Name, float64(g.Memory)/1e9)
 }
 
 // Again repeats the search for GPUs if none were found or the driver was lost. It reports whether a GPU is available.
 func Again() bool {
-	local.resetIfFailed()
+	local.resetDriverIfFailed()
 	return Driver().Err == nil
 }
 
-// profile returns a device's numeric profile, which names everything that affects the bits of its results: the host's
+// numericProfile returns a device's numeric profile, which names everything that affects the bits of its results: the host's
 // GOARCH and Go version, the compute capability, the driver version and the kernels' version.
-func profile(device int) string {
-	d, err := local.open()
+func numericProfile(device int) string {
+	d, err := local.openDriver()
 	if err != nil || device >= len(d.Devices) {
 		return ""
 	}
@@ -65,7 +65,7 @@ func profile(device int) string {
 // matchingGPUs returns the numbers of the GPUs that match a spec's device setting and the profile want, or any profile if
 // want is "". It returns an error if there are none. The error wraps tidemill.ErrInvalid if the spec is at fault.
 func matchingGPUs(key, want string) ([]int, error) {
-	d, err := local.open()
+	d, err := local.openDriver()
 	if err != nil {
 		return nil, err
 	}
@@ -74,14 +74,14 @@ func matchingGPUs(key, want string) ([]int, error) {
 		if err != nil || n < 0 || n >= len(d.Devices) {
 			return nil, tidemill.Invalid("device %s does not exist on a worker's machine (number of GPUs: %d)", "write device: cuda, or do not use such workers", key, len(d.Devices))
 		}
-		if want != "" && profile(n) != want {
-			return nil, tidemill.Invalid("device %s has numeric profile %s, but the job uses %s", "write device: cuda, or use workers with one kind of GPU", key, profile(n), want)
+		if want != "" && numericProfile(n) != want {
+			return nil, tidemill.Invalid("device %s has numeric profile %s, but the job uses %s", "write device: cuda, or use workers with one kind of GPU", key, numericProfile(n), want)
 		}
 		return []int{n}, nil
 	}
 	var numbers []int
 	for i, g := range d.Devices {
-		if tooOld(g) == nil && (want == "" || profile(i) == want) {
+		if checkGPUSupported(g) == nil && (want == "" || numericProfile(i) == want) {
 			numbers = append(numbers, i)
 		}
 	}
@@ -98,14 +98,14 @@ func Compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Mod
 	if err != nil {
 		return nil, err
 	}
-	if why := engine.UnsupportedOnGPU(s); why != "" {
+	if why := engine.WhyUnsupportedOnGPU(s); why != "" {
 		return nil, tidemill.Invalid("%s", "write device: cpu", why)
 	}
 	m := &model{plan: p, device: s.Device, profile: o.Profile, multiply: multiplyFloat32}
 	if m.profile == "" {
 		m.profile = Name + "/any"
 		if numbers, err := matchingGPUs(s.Device, ""); err == nil {
-			m.profile = profile(numbers[0])
+			m.profile = numericProfile(numbers[0])
 		}
 	}
 	m.want = o.Profile

@@ -75,8 +75,8 @@ type machine struct {
 
 var local machine
 
-// open returns the driver, or the reason why it is unavailable.
-func (m *machine) open() (*driver.Driver, error) {
+// openDriver returns the driver, or the reason why it is unavailable.
+func (m *machine) openDriver() (*driver.Driver, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.openDriverLocked()
@@ -97,8 +97,8 @@ func (m *machine) openDriverLocked() (*driver.Driver, error) {
 	return m.driver, m.err
 }
 
-// resetIfFailed discards a missing or lost driver, so that the next call opens it again.
-func (m *machine) resetIfFailed() {
+// resetDriverIfFailed discards a missing or lost driver, so that the next call opens it again.
+func (m *machine) resetDriverIfFailed() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.driver != nil && m.driver.FatalError() == nil && m.err == nil {
@@ -145,8 +145,8 @@ func (m *machine) gpu(number int) (*gpu, error) {
 	return g, nil
 }
 
-// tooOld returns an error if the kernels do not run on a device.
-func tooOld(d driver.Device) error {
+// checkGPUSupported returns an error if the kernels do not run on a device.
+func checkGPUSupported(d driver.Device) error {
 	if d.Capability() >= kernels.Oldest {
 		return nil
 	}
@@ -156,7 +156,7 @@ func tooOld(d driver.Device) error {
 // load compiles the kernels for the GPU. A GPU that cannot run the tensor-core kernels computes their products in
 // float32.
 func (g *gpu) load() error {
-	if err := tooOld(g.device); err != nil {
+	if err := checkGPUSupported(g.device); err != nil {
 		return err
 	}
 	ptx, err := kernels.PTXFor(g.device.Capability())
@@ -171,7 +171,7 @@ func (g *gpu) load() error {
 	if err != nil {
 		return err
 	}
-	defer g.releaseLane(l)
+	defer g.releaseThread(l)
 	functions, err := l.Load(ptx, wanted[:])
 	if err != nil {
 		return fmt.Errorf("the kernels do not load: %w", err)
@@ -193,17 +193,17 @@ func (g *gpu) acquireThread() (*driver.Thread, error) {
 		return l, nil
 	}
 	g.mu.Unlock()
-	return g.driver.NewLane(g.number)
+	return g.driver.NewDeviceThread(g.number)
 }
 
-func (g *gpu) releaseLane(l *driver.Thread) {
+func (g *gpu) releaseThread(l *driver.Thread) {
 	g.mu.Lock()
 	g.idle = append(g.idle, l)
 	g.mu.Unlock()
 }
 
-// remedy returns advice for a driver error.
-func remedy(err error) string {
+// driverErrorRemedy returns advice for a driver error.
+func driverErrorRemedy(err error) string {
 	var code *driver.Error
 	switch {
 	case errors.As(err, &code) && code.Remedy() != "":
@@ -232,7 +232,7 @@ func FreeMemory(device int) int64 {
 	if err != nil {
 		return 0
 	}
-	defer g.releaseLane(l)
+	defer g.releaseThread(l)
 	free, err := l.FreeMemory()
 	if err != nil {
 		return 0

@@ -21,7 +21,7 @@ func (m *model) NewStepper() engine.Stepper {
 	var open []*stepper
 	for _, number := range numbers {
 		s := newStepper(m)
-		if e := s.open(number); e == nil {
+		if e := s.acquireThreadAndStream(number); e == nil {
 			open = append(open, s)
 		} else if err == nil {
 			err = e

@@ -52,11 +52,11 @@ func newStepper(m *model) *stepper {
 	embedded := []int(nil)
 	if p.Deep != nil {
 		embedded = p.Deep.Fields
-		s.deep = newLayers(len(p.Deep.Layers))
+		s.deep = newLayerBuffers(len(p.Deep.Layers))
 	}
 	if p.Interaction != nil {
 		embedded = p.Interaction.Fields
-		s.bottom = newLayers(len(p.Interaction.Bottom))
+		s.bottom = newLayerBuffers(len(p.Interaction.Bottom))
 	}
 	for slot, f := range embedded {
 		s.slots[f] = int32(slot)
@@ -77,9 +77,9 @@ func deviceError(err error) error {
 	case err == nil || errors.Is(err, tidemill.ErrInvalid):
 		return err
 	case errors.Is(err, driver.ErrMemory):
-		return fmt.Errorf("%w: %w: %w; %s", engine.ErrDevice, engine.ErrRoom, err, remedy(err))
+		return fmt.Errorf("%w: %w: %w; %s", engine.ErrDevice, engine.ErrRoom, err, driverErrorRemedy(err))
 	}
-	return fmt.Errorf("%w: %w; %s", engine.ErrDevice, err, remedy(err))
+	return fmt.Errorf("%w: %w; %s", engine.ErrDevice, err, driverErrorRemedy(err))
 }
 
 // usesDropout reports whether the model uses dropout in training.
@@ -98,7 +98,7 @@ func (s *stepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup
 		return
 	}
 	if s.err = deviceError(s.run(in, look, p, false, false)); s.err == nil {
-		copy(dst, floats(s.down.Bytes))
+		copy(dst, bytesAsFloats(s.down.Bytes))
 	}
 }
 
@@ -141,7 +141,7 @@ func (s *stepper) compute(in *engine.Inputs, look []engine.Lookup, p *engine.Par
 	}
 	// The download buffer is reused by the next batch or by another stepper. Callers may hold gradients for longer, so
 	// copy them to the Go heap.
-	from := floats(s.down.Bytes)
+	from := bytesAsFloats(s.down.Bytes)
 	for _, to := range [][]float32{r.Predictions, r.Losses} {
 		from = from[copy(to, from):]
 	}
@@ -158,7 +158,7 @@ func (s *stepper) compute(in *engine.Inputs, look []engine.Lookup, p *engine.Par
 // these results, in that order, in the download buffer s.down.
 func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params, evaluate, learn bool) error {
 	plan := s.m.plan
-	s.b.layOut(s, in, look, p, evaluate, learn)
+	s.b.layOutUploadSections(s, in, look, p, evaluate, learn)
 	out := in.N * plan.Outputs
 	if evaluate {
 		out += in.N
@@ -169,7 +169,7 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params,
 			out += len(rows)
 		}
 	}
-	if err := s.reserve(in.N, look, learn, 4*int64(out)); err != nil {
+	if err := s.reserveBuffers(in.N, look, learn, 4*int64(out)); err != nil {
 		return err
 	}
 	s.b.copyToUploadBuffer(s, s.up.Bytes, in, look, p, learn)
@@ -217,7 +217,7 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params,
 
 func (s *stepper) recordTimingEvent(i int) {
 	if len(s.marks) > 0 {
-		s.lane.Record(s.marks[i], s.stream)
+		s.lane.RecordEvent(s.marks[i], s.stream)
 	}
 }
 
@@ -236,7 +236,7 @@ func EnableTiming(st engine.Stepper) (func() (PhaseTimes, error), error) {
 	}
 	s.marks = make([]driver.Event, 4)
 	for i := range s.marks {
-		s.lane.Event(&s.marks[i])
+		s.lane.CreateTimingEvent(&s.marks[i])
 	}
 	if err := s.lane.Do(); err != nil {
 		return nil, err
@@ -259,17 +259,17 @@ func (s *stepper) uploadChangedTensors(dense [][]float32) {
 	for k, v := range dense {
 		at := 4 * s.at[k]
 		staged := s.staged.Bytes[at : at+4*int64(len(v))]
-		if s.sent && bytes.Equal(staged, bytesOf(v)) {
+		if s.sent && bytes.Equal(staged, floatsAsBytes(v)) {
 			continue
 		}
-		copy(staged, bytesOf(v))
+		copy(staged, floatsAsBytes(v))
 		s.lane.Upload(s.params.at+driver.DevicePointer(at), s.staged, at, int64(len(staged)), s.stream)
 	}
 	s.sent = true
 }
 
-// reserve sizes all buffers for a batch of n examples. results is the size of the download, in bytes.
-func (s *stepper) reserve(n int, look []engine.Lookup, learn bool, results int64) error {
+// reserveBuffers sizes all buffers for a batch of n examples. results is the size of the download, in bytes.
+func (s *stepper) reserveBuffers(n int, look []engine.Lookup, learn bool, results int64) error {
 	plan, d := s.m.plan, s.workspace
 	k := plan.Outputs
 	if err := d.pin(&d.up, s.b.end); err != nil {
@@ -321,14 +321,14 @@ func (s *stepper) reserve(n int, look []engine.Lookup, learn bool, results int64
 		d.requestCapacity(&d.grads, len(s.dense))
 		parts := 0
 		for _, t := range plan.Tensors {
-			blocks := blocksOf(n, sumRows)
+			blocks := ceilDiv(n, sumRows)
 			if len(t.Shape) == 2 {
 				blocks = max(splitKCount(t.Shape[0], t.Shape[1], n), 1)
 			}
 			parts = max(parts, t.Len()*blocks)
 		}
 		if f := plan.FM; f != nil && f.DenseFactors >= 0 {
-			parts = max(parts, plan.Tensors[f.DenseFactors].Len()*blocksOf(n, sumRows))
+			parts = max(parts, plan.Tensors[f.DenseFactors].Len()*ceilDiv(n, sumRows))
 		}
 		for t := range look {
 			d.requestCapacity(&d.rows[t], len(look[t].Unique)*plan.Tables[t].Dim)
@@ -338,7 +338,7 @@ func (s *stepper) reserve(n int, look []engine.Lookup, learn bool, results int64
 	}
 	// If the parameter buffer is reallocated, the parameters must be uploaded again.
 	before := d.params.at
-	err := d.grow()
+	err := d.growDeviceBuffers()
 	s.sent = s.sent && before == d.params.at
 	return err
 }

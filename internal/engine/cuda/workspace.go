@@ -55,12 +55,12 @@ type layerBuffers struct {
 	before      []buffer // gradients with respect to layer norm's input
 }
 
-func newLayers(n int) layerBuffers {
+func newLayerBuffers(n int) layerBuffers {
 	return layerBuffers{make([]buffer, n+1), make([]buffer, n+1), make([]buffer, n), make([]buffer, n), make([]buffer, n)}
 }
 
-// open acquires a driver thread and a CUDA stream on the GPU with the given number.
-func (d *workspace) open(number int) error {
+// acquireThreadAndStream acquires a driver thread and a CUDA stream on the GPU with the given number.
+func (d *workspace) acquireThreadAndStream(number int) error {
 	g, err := local.gpu(number)
 	if err != nil {
 		return err
@@ -71,14 +71,14 @@ func (d *workspace) open(number int) error {
 	}
 	l.Stream(&d.stream)
 	if err := l.Do(); err != nil {
-		g.releaseLane(l)
+		g.releaseThread(l)
 		return err
 	}
 	d.gpu, d.lane = g, l
 	return nil
 }
 
-// requestCapacity records that buffer r must have room for the given number of floats. The next call of workspace.grow allocates
+// requestCapacity records that buffer r must have room for the given number of floats. The next call of workspace.growDeviceBuffers allocates
 // the memory.
 func (d *workspace) requestCapacity(r *buffer, floats int) {
 	if bytes := 4 * int64(max(1, floats)); bytes > r.size {
@@ -86,8 +86,8 @@ func (d *workspace) requestCapacity(r *buffer, floats int) {
 	}
 }
 
-// grow reallocates the device buffers that are smaller than the sizes requested through workspace.requestCapacity.
-func (d *workspace) grow() error {
+// growDeviceBuffers reallocates the device buffers that are smaller than the sizes requested through workspace.requestCapacity.
+func (d *workspace) growDeviceBuffers() error {
 	if len(d.growing) == 0 {
 		return nil
 	}
@@ -137,11 +137,11 @@ func (d *workspace) pin(p **driver.PinnedMemory, bytes int64) error {
 	if *p != nil && int64(len((*p).Bytes)) >= bytes {
 		return nil
 	}
-	if err := d.lane.Unpin(*p); err != nil {
+	if err := d.lane.FreePinned(*p); err != nil {
 		return err
 	}
 	var err error
-	*p, err = d.lane.Pin(bytes + bytes/4)
+	*p, err = d.lane.AllocPinned(bytes + bytes/4)
 	return err
 }
 
@@ -153,24 +153,24 @@ func (d *workspace) free() {
 	for _, r := range d.all {
 		d.lane.Free(r.at)
 	}
-	d.lane.DropStream(d.stream)
+	d.lane.DestroyStream(d.stream)
 	for _, e := range d.marks {
-		d.lane.DropEvent(e)
+		d.lane.DestroyEvent(e)
 	}
 	err := d.lane.Do()
 	for _, p := range []*driver.PinnedMemory{d.up, d.down, d.staged} {
 		if err == nil {
-			err = d.lane.Unpin(p)
+			err = d.lane.FreePinned(p)
 		}
 	}
 	if err == nil {
-		d.gpu.releaseLane(d.lane)
+		d.gpu.releaseThread(d.lane)
 	}
 	d.lane = nil
 }
 
-// floats reinterprets b as float32 values.
-func floats(b []byte) []float32 { return castBytes[float32](b) }
+// bytesAsFloats reinterprets b as float32 values.
+func bytesAsFloats(b []byte) []float32 { return castBytes[float32](b) }
 
 func castBytes[T any](b []byte) []T {
 	var v T
@@ -180,7 +180,7 @@ func castBytes[T any](b []byte) []T {
 	return unsafe.Slice((*T)(unsafe.Pointer(&b[0])), len(b)/int(unsafe.Sizeof(v)))
 }
 
-func bytesOf(v []float32) []byte {
+func floatsAsBytes(v []float32) []byte {
 	if len(v) == 0 {
 		return nil
 	}

@@ -62,10 +62,10 @@ func (x *modelUnderTest) checkAgainstReference(t *testing.T, seed uint64) {
 		assertNear(t, fmt.Sprintf("loss of example %d", i), float64(got.losses[i]), loss, tol.Value*(1+math.Abs(loss)))
 	}
 	for table, spec := range x.m.Tables() {
-		nearAll(t, "gradient of table "+spec.Name, got.rowGrads[table], ref.gradient(ref.rows[table]), tol.Gradient)
+		assertAllNear(t, "gradient of table "+spec.Name, got.rowGrads[table], ref.numericalGradient(ref.rows[table]), tol.Gradient)
 	}
 	for k, spec := range x.m.Tensors() {
-		nearAll(t, "gradient of tensor "+spec.Name, got.denseGrads[k], ref.gradient(ref.dense[k]), tol.Gradient)
+		assertAllNear(t, "gradient of tensor "+spec.Name, got.denseGrads[k], ref.numericalGradient(ref.dense[k]), tol.Gradient)
 	}
 }
 
@@ -151,9 +151,9 @@ func (x *modelUnderTest) checkStepperReuse(t *testing.T) {
 	want := x.step(nil, b)
 	st := x.m.NewStepper()
 	for range 2 {
-		sameResult(t, x.step(st, b), want)
+		assertSameResult(t, x.step(st, b), want)
 		x.step(st, large)
-		sameResult(t, x.step(st, b), want)
+		assertSameResult(t, x.step(st, b), want)
 		x.step(st, small)
 		st.Predict(make([]float32, small.in.N*x.m.Outputs()), small.in, small.look, small.p)
 	}
@@ -179,7 +179,7 @@ func (x *modelUnderTest) checkConcurrentSteppers(t *testing.T) {
 	}
 	wg.Wait()
 	for i := range got {
-		sameResult(t, got[i], want[i])
+		assertSameResult(t, got[i], want[i])
 	}
 }
 
@@ -194,10 +194,10 @@ func (x *modelUnderTest) checkZeroWeight(t *testing.T) {
 	}
 	got := x.step(nil, b)
 	for i := range want.rowGrads {
-		sameValues(t, "gradient of table "+x.m.Tables()[i].Name, got.rowGrads[i], want.rowGrads[i])
+		assertSameValues(t, "gradient of table "+x.m.Tables()[i].Name, got.rowGrads[i], want.rowGrads[i])
 	}
 	for i := range want.denseGrads {
-		sameValues(t, "gradient of tensor "+x.m.Tensors()[i].Name, got.denseGrads[i], want.denseGrads[i])
+		assertSameValues(t, "gradient of tensor "+x.m.Tensors()[i].Name, got.denseGrads[i], want.denseGrads[i])
 	}
 	clear(b.in.Weights)
 	for i, g := range x.step(nil, b).denseGrads {
@@ -226,6 +226,6 @@ func (x *modelUnderTest) checkEmptyBatch(t *testing.T) {
 		}
 	}
 	for i, spec := range x.m.Tensors() {
-		sameValues(t, "gradient of tensor "+spec.Name, r.denseGrads[i], make([]float32, spec.Len()))
+		assertSameValues(t, "gradient of tensor "+spec.Name, r.denseGrads[i], make([]float32, spec.Len()))
 	}
 }

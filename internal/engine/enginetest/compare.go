@@ -14,8 +14,8 @@ func assertNear(t *testing.T, what string, got, want, tolerance float64) {
 	}
 }
 
-// nearAll compares values with a tolerance relative to the largest of them.
-func nearAll(t *testing.T, what string, got []float32, want []float64, relative float64) {
+// assertAllNear compares values with a tolerance relative to the largest of them.
+func assertAllNear(t *testing.T, what string, got []float32, want []float64, relative float64) {
 	t.Helper()
 	if len(got) != len(want) {
 		t.Errorf("%s has %d values, want %d", what, len(got), len(want))
@@ -45,8 +45,8 @@ func assertSameBits(t *testing.T, what string, got, want []float32) {
 	}
 }
 
-// sameValues fails the test at the first value that differs. It treats 0 and -0 as equal.
-func sameValues(t *testing.T, what string, got, want []float32) {
+// assertSameValues fails the test at the first value that differs. It treats 0 and -0 as equal.
+func assertSameValues(t *testing.T, what string, got, want []float32) {
 	t.Helper()
 	if len(got) != len(want) {
 		t.Errorf("%s: %d values, want %d", what, len(got), len(want))
@@ -60,7 +60,7 @@ func sameValues(t *testing.T, what string, got, want []float32) {
 	}
 }
 
-func sameResult(t *testing.T, got, want result) {
+func assertSameResult(t *testing.T, got, want result) {
 	t.Helper()
 	assertSameBits(t, "predictions", got.predictions, want.predictions)
 	assertSameBits(t, "losses", got.losses, want.losses)

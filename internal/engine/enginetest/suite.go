@@ -44,7 +44,7 @@ func (s Suite) Run(t *testing.T) {
 	tol.Gradient = cmp.Or(tol.Gradient, 1e-5)
 	tol.Split = cmp.Or(tol.Split, 4e-6)
 	t.Run("refusals", s.checkInvalidSpecs)
-	for _, c := range cases() {
+	for _, c := range architectureCases() {
 		if s.Kinds != nil && !slices.Contains(s.Kinds, c.spec.Architecture.Kind) || len(c.shape.Attended) > 0 && !s.Attention {
 			continue
 		}
@@ -88,7 +88,7 @@ type testCase struct {
 	shared bool
 }
 
-func cases() []testCase {
+func architectureCases() []testCase {
 	type head struct{ label, loss string }
 	binary := head{tidemill.Binary, engine.LossLogistic}
 	brier := head{tidemill.Binary, engine.LossSquared}

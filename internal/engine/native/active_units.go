@@ -42,7 +42,7 @@ func (s *layerStack) selectActiveUnits(l, n int) {
 		}
 		v.units = append(v.units, int32(u))
 	}
-	v.of.Choose(v.units, len(v.sums))
+	v.of.Select(v.units, len(v.sums))
 	if s.pruned {
 		v.acts = engine.Sized(v.acts, n*len(v.units))
 	}
@@ -79,14 +79,14 @@ func (s *layerStack) backwardActivations(l int) []float32 {
 }
 
 // compactActivations copies the active units' outputs for the examples in sp from acts[l] to a matrix without the inactive units.
-func (s *layerStack) compactActivations(l int, sp span) {
+func (s *layerStack) compactActivations(l int, sp exampleRange) {
 	v := &s.active[l]
 	s.level.PickColumns(sp.sliceBlockBuffer(v.acts, len(v.units)), sp.sliceBlockBuffer(s.acts[l], len(v.sums)), &v.of)
 }
 
-// chooseFirst selects the first layer's active units for a block of n examples. If inactive units are skipped, each
+// selectFirstLayerUnits selects the first layer's active units for a block of n examples. If inactive units are skipped, each
 // unit's sum of outputs must already be computed. Otherwise all units are selected.
-func (s *layerStack) chooseFirst(n int) {
+func (s *layerStack) selectFirstLayerUnits(n int) {
 	v := &s.active[1]
 	if !s.pruned {
 		for u := range v.sums {
@@ -96,13 +96,13 @@ func (s *layerStack) chooseFirst(n int) {
 	s.selectActiveUnits(1, n)
 	s.strips = engine.Sized(s.strips, (len(v.units)+stripUnits-1)/stripUnits)
 	for i := range s.strips {
-		s.strips[i].Choose(v.units[i*stripUnits:min((i+1)*stripUnits, len(v.units))], len(v.sums))
+		s.strips[i].Select(v.units[i*stripUnits:min((i+1)*stripUnits, len(v.units))], len(v.sums))
 	}
 }
 
-// packFirst is a task that runs once the first layer's active units are known. There is one task per embedded field,
+// packForFirstLayerUnits is a task that runs once the first layer's active units are known. There is one task per embedded field,
 // which prepares that field's backward pass, and a last task that packs the second layer's weight.
-func (s *stepper) packFirst(ln *goroutineScratch, d *engine.Deep, task int) {
+func (s *stepper) packForFirstLayerUnits(ln *goroutineScratch, d *engine.Deep, task int) {
 	first, layer := &s.deep.active[1], d.Layers[0]
 	if task == len(s.folded) {
 		if s.deep.pruned && len(d.Layers) > 1 {
@@ -117,7 +117,7 @@ func (s *stepper) packFirst(ln *goroutineScratch, d *engine.Deep, task int) {
 	ln.picked = engine.Sized(ln.picked, d.Dim*len(first.units))
 	s.level.PickColumns(ln.picked, s.p.Dense[layer.Weight][task*d.Dim*layer.Out:(task+1)*d.Dim*layer.Out], &first.of)
 	f.transposed.Reset(s.level, kernel.Float32, d.Dim, len(first.units))
-	f.transposed.PackT(ln.picked)
+	f.transposed.PackTransposed(ln.picked)
 	parts := 1
 	if s.plan.FM != nil && s.deep.foldedForward {
 		parts++
@@ -136,9 +136,9 @@ func (ln *goroutineScratch) copyUnitRows(v []float32, units []int32, width int) 
 	return ln.picked
 }
 
-// backwardActive runs after a block's forward pass. It selects the active units of the remaining layers, and computes
+// backwardOverActiveUnits runs after a block's forward pass. It selects the active units of the remaining layers, and computes
 // the gradients of the layers' products.
-func (s *stepper) backwardActive(alone bool) {
+func (s *stepper) backwardOverActiveUnits(alone bool) {
 	n, d, last := s.block.n(), s.deep, len(s.deep.layers)
 	for l := 2; l <= last; l++ {
 		sums := d.active[l].sums
@@ -150,9 +150,9 @@ func (s *stepper) backwardActive(alone bool) {
 	s.runner.run((n+chunkRows-1)/chunkRows, alone, s.doBackward)
 }
 
-// packRest packs the weights that the backward pass of layer l needs, restricted to the active units. Task 0 does this
+// packBackwardWeights packs the weights that the backward pass of layer l needs, restricted to the active units. Task 0 does this
 // for the head.
-func (s *stepper) packRest(ln *goroutineScratch, l int) {
+func (s *stepper) packBackwardWeights(ln *goroutineScratch, l int) {
 	d, k := s.deep, s.plan.Outputs
 	if l == 0 {
 		units := d.active[len(d.layers)].units
@@ -163,12 +163,12 @@ func (s *stepper) packRest(ln *goroutineScratch, l int) {
 	d.dense[l] = engine.Sized(d.dense[l], len(from)*to.Len())
 	s.level.PickColumns(d.dense[l], ln.copyUnitRows(s.p.Dense[d.layers[l].Weight], from, d.layers[l].Out), to)
 	d.transposed[l].Reset(s.level, d.precision, len(from), to.Len())
-	d.transposed[l].PackT(d.dense[l])
+	d.transposed[l].PackTransposed(d.dense[l])
 	d.packed[l].Reset(s.level, d.precision, to.Len(), s.block.n())
 }
 
-// activeGrad adds the gradient of layer l's weight for up to weightRows active input units, starting at the given unit.
-func (s *layerStack) activeGrad(st *stepper, ln *goroutineScratch, l, from int) {
+// addActiveUnitWeightGrad adds the gradient of layer l's weight for up to weightRows active input units, starting at the given unit.
+func (s *layerStack) addActiveUnitWeightGrad(st *stepper, ln *goroutineScratch, l, from int) {
 	layer, rows, columns := s.layers[l], s.active[l].units, &s.active[l+1].of
 	if from >= len(rows) {
 		return
@@ -178,6 +178,6 @@ func (s *layerStack) activeGrad(st *stepper, ln *goroutineScratch, l, from int) 
 	clear(part)
 	ln.gemm.WeightGrad(s.dense[l], s.active[l].acts[:st.block.n()*len(rows)], &s.packed[l], len(rows), from, to)
 	for i, u := range rows[from:to] {
-		s.level.SpreadColumns(dw[int(u)*layer.Out:(int(u)+1)*layer.Out], part[i*n:(i+1)*n], columns)
+		s.level.AddToSelectedColumns(dw[int(u)*layer.Out:(int(u)+1)*layer.Out], part[i*n:(i+1)*n], columns)
 	}
 }

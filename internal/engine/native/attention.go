@@ -26,7 +26,7 @@ type attentionStepper struct {
 	in     engine.Inputs
 	look   []engine.Lookup
 	params engine.Params
-	tables []innerTable
+	tables []innerRowMap
 	got    *engine.Result
 
 	// Results of the forward pass that the backward pass needs. A is the number of attended fields.
@@ -41,19 +41,19 @@ type attentionStepper struct {
 	res engine.Result
 }
 
-// innerTable maps the rows of a caller's (outer) table to those of the inner table, which the wrapped stepper reads.
+// innerRowMap maps the rows of a caller's (outer) table to those of the inner table, which the wrapped stepper reads.
 // The inner table begins with two rows for each example and attended field: the pooled history and its match strength.
 // The rows of the other fields follow.
-type innerTable struct {
+type innerRowMap struct {
 	place  []int32 // inner row of each outer row, or 0 if it has none
 	copied []int32 // outer rows that have an inner row, in the order of the inner rows
 }
 
-func newAttentive(inner *stepper) *attentionStepper {
+func newAttentionStepper(inner *stepper) *attentionStepper {
 	p := inner.plan
 	s := &attentionStepper{
 		inner: inner, plan: p, level: inner.level, of: make([]int, p.Shape.Fields),
-		look: make([]engine.Lookup, len(p.Tables)), tables: make([]innerTable, len(p.Tables)),
+		look: make([]engine.Lookup, len(p.Tables)), tables: make([]innerRowMap, len(p.Tables)),
 	}
 	s.params.Rows, s.res.RowGrads = make([][]float32, len(p.Tables)), make([][]float32, len(p.Tables))
 	for f := range s.of {
@@ -65,30 +65,30 @@ func newAttentive(inner *stepper) *attentionStepper {
 		s.first = append(s.first, positions)
 		positions += a.Max
 	}
-	task := func(f func(*goroutineScratch, history)) func(*goroutineScratch, int) {
+	task := func(f func(*goroutineScratch, attendedIDList)) func(*goroutineScratch, int) {
 		return func(ln *goroutineScratch, k int) {
 			s.forEachHistory(ln, k*examplesPerTask, min(s.from.N, (k+1)*examplesPerTask), f)
 		}
 	}
-	s.poolTask, s.scoreTask = task(s.pool), task(s.scoreGrad)
+	s.poolTask, s.scoreTask = task(s.poolAttendedRows), task(s.scoreGrad)
 	return s
 }
 
 // Predict implements engine.Stepper.
 func (s *attentionStepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
-	s.forward(in, look, p)
+	s.buildInnerBatch(in, look, p)
 	s.inner.Predict(dst, &s.in, s.look, &s.params)
 }
 
 // Evaluate implements engine.Stepper.
 func (s *attentionStepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
-	s.forward(in, look, p)
+	s.buildInnerBatch(in, look, p)
 	return s.withOuterGradients(s.inner.Evaluate(&s.in, s.look, &s.params))
 }
 
 // Step implements engine.Stepper.
 func (s *attentionStepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
-	s.forward(in, look, p)
+	s.buildInnerBatch(in, look, p)
 	s.got = s.inner.Step(&s.in, s.look, &s.params)
 	s.backward()
 	return s.withOuterGradients(s.got)
@@ -103,13 +103,13 @@ func (s *attentionStepper) withOuterGradients(r *engine.Result) *engine.Result {
 	return &s.res
 }
 
-// forward builds the inner batch.
-func (s *attentionStepper) forward(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
+// buildInnerBatch builds the inner batch.
+func (s *attentionStepper) buildInnerBatch(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	s.plan.MustFit("native", in, look, p)
 	s.from, s.outer, s.p = in, look, p
-	s.layInputs(in)
+	s.fillInnerInputs(in)
 	for t := range s.tables {
-		s.layTable(t, in, &look[t], p.Rows[t])
+		s.fillInnerTable(t, in, &look[t], p.Rows[t])
 	}
 	s.params.Dense = p.Dense
 	s.weights, s.dots = engine.Sized(s.weights, len(in.IDs)), engine.Sized(s.dots, len(in.IDs))
@@ -125,25 +125,25 @@ const (
 
 // inParallel runs a task for all examples.
 func (s *attentionStepper) inParallel(task func(*goroutineScratch, int)) {
-	s.inner.runner.cores.Enter()
-	defer s.inner.runner.cores.Leave()
+	s.inner.runner.cores.ClaimOwnCore()
+	defer s.inner.runner.cores.ReleaseCore()
 	s.inner.runner.run((s.from.N+examplesPerTask-1)/examplesPerTask, len(s.from.IDs) < parallelIDs, task)
 }
 
 // forEachHistory calls f for each non-empty history of examples [lo, hi).
-func (s *attentionStepper) forEachHistory(ln *goroutineScratch, lo, hi int, f func(*goroutineScratch, history)) {
+func (s *attentionStepper) forEachHistory(ln *goroutineScratch, lo, hi int, f func(*goroutineScratch, attendedIDList)) {
 	for i := lo; i < hi; i++ {
 		for k := range s.first {
-			if h := s.historyOf(s.from, i, k); h.lo < h.hi {
+			if h := s.attendedIDsOf(s.from, i, k); h.lo < h.hi {
 				f(ln, h)
 			}
 		}
 	}
 }
 
-// layInputs copies the caller's inputs for the wrapped stepper, with a single id in each field that attention replaces.
+// fillInnerInputs copies the caller's inputs for the wrapped stepper, with a single id in each field that attention replaces.
 // The ids themselves are left unset, because the wrapped stepper only counts them.
-func (s *attentionStepper) layInputs(in *engine.Inputs) {
+func (s *attentionStepper) fillInnerInputs(in *engine.Inputs) {
 	ids, values, offsets := s.in.IDs, s.in.Values[:0], append(s.in.Offsets[:0], 0)
 	n, at := int32(0), 0
 	for range in.N {
@@ -169,9 +169,9 @@ func (s *attentionStepper) layInputs(in *engine.Inputs) {
 	s.in.IDs, s.in.Values, s.in.Offsets = engine.Sized(ids, int(n)), values, offsets
 }
 
-// layTable fills the inner lookup of table t and copies the rows that attention does not change. It clears the rows
+// fillInnerTable fills the inner lookup of table t and copies the rows that attention does not change. It clears the rows
 // that attention computes.
-func (s *attentionStepper) layTable(t int, in *engine.Inputs, look *engine.Lookup, rows []float32) {
+func (s *attentionStepper) fillInnerTable(t int, in *engine.Inputs, look *engine.Lookup, rows []float32) {
 	x, dim, fields := &s.tables[t], s.plan.Tables[t].Dim, s.plan.Shape.Attended
 	made := 2 * in.N * len(fields)
 	x.place, x.copied = engine.Sized(x.place, len(look.Unique)), x.copied[:0]
@@ -212,17 +212,17 @@ func (s *attentionStepper) layTable(t int, in *engine.Inputs, look *engine.Looku
 
 func rowOf(rows []float32, row int32, dim int) []float32 { return rows[int(row)*dim:][:dim] }
 
-// history locates the list of ids that one example has in one attended field, within the caller's batch.
-type history struct {
+// attendedIDList locates the list of ids that one example has in one attended field, within the caller's batch.
+type attendedIDList struct {
 	k                int   // index of the attended field in Shape.Attended
 	slot             int32 // index of this history's match strength; its rows in the inner table are 2·slot and 2·slot+1
 	lo, hi           int32 // range of the history's ids; empty if the target or the strength field has no id
 	target, strength int32 // positions of the target's id and of the strength field's id
 }
 
-func (s *attentionStepper) historyOf(in *engine.Inputs, i, k int) history {
+func (s *attentionStepper) attendedIDsOf(in *engine.Inputs, i, k int) attendedIDList {
 	a, offsets := &s.plan.Shape.Attended[k], in.Offsets[i*in.Fields:]
-	h := history{k: k, slot: int32(i*len(s.first) + k), lo: offsets[a.Field], target: offsets[a.Target], strength: offsets[a.Strength]}
+	h := attendedIDList{k: k, slot: int32(i*len(s.first) + k), lo: offsets[a.Field], target: offsets[a.Target], strength: offsets[a.Strength]}
 	h.hi = min(offsets[a.Field+1], h.lo+int32(a.Max))
 	if h.target == offsets[a.Target+1] || h.strength == offsets[a.Strength+1] {
 		h.hi = h.lo
@@ -230,40 +230,40 @@ func (s *attentionStepper) historyOf(in *engine.Inputs, i, k int) history {
 	return h
 }
 
-// embedding returns the part of a row from which relevance is computed. rows may hold parameters or their gradients.
-func (s *attentionStepper) embedding(rows []float32, row int32) []float32 {
+// relevanceEmbedding returns the part of a row from which relevance is computed. rows may hold parameters or their gradients.
+func (s *attentionStepper) relevanceEmbedding(rows []float32, row int32) []float32 {
 	a := s.plan.Attention
 	return rows[int(row)*s.plan.Tables[a.Table].Dim+a.Skip:][:a.Dim]
 }
 
 // historyEmbeddings returns the embeddings of a history's ids. x holds a multiplier for each id.
-func (s *attentionStepper) historyEmbeddings(h history, x []float32) kernel.Rows {
+func (s *attentionStepper) historyEmbeddings(h attendedIDList, x []float32) kernel.Rows {
 	a := s.plan.Attention
 	return kernel.Rows{V: s.p.Rows[a.Table][a.Skip:], Index: s.outer[a.Table].Index[h.lo:h.hi], X: x, Stride: s.plan.Tables[a.Table].Dim, Dim: a.Dim}
 }
 
 // weightedHistoryRows returns the rows of a history's ids in table t, with their weights.
-func (s *attentionStepper) weightedHistoryRows(h history, t int) kernel.Rows {
+func (s *attentionStepper) weightedHistoryRows(h attendedIDList, t int) kernel.Rows {
 	dim := s.plan.Tables[t].Dim
 	return kernel.Rows{V: s.p.Rows[t], Index: s.outer[t].Index[h.lo:h.hi], X: s.weights[h.lo:h.hi], Stride: dim, Dim: dim}
 }
 
-// sum adds the rows of r to dst.
-func (s *attentionStepper) sum(ln *goroutineScratch, dst []float32, r kernel.Rows) {
+// sumRows adds the rows of r to dst.
+func (s *attentionStepper) sumRows(ln *goroutineScratch, dst []float32, r kernel.Rows) {
 	ln.unused = engine.Sized(ln.unused, r.Dim)
 	clear(ln.unused)
 	s.level.SumFactors(dst, ln.unused, nil, r)
 }
 
-// pool computes the attention weights of a history's ids, and then the pooled row and the strength row in each inner
+// poolAttendedRows computes the attention weights of a history's ids, and then the pooled row and the strength row in each inner
 // table.
-func (s *attentionStepper) pool(ln *goroutineScratch, h history) {
+func (s *attentionStepper) poolAttendedRows(ln *goroutineScratch, h attendedIDList) {
 	a, p := s.plan.Attention, s.p
 	ids, target := s.from.IDs[h.lo:h.hi], s.from.IDs[h.target]
 	gamma, beta, positions := p.Dense[a.Weights][2*h.k], p.Dense[a.Weights][2*h.k+1], p.Dense[a.Positions][s.first[h.k]:]
 	weights, dots := s.weights[h.lo:h.hi], s.dots[h.lo:h.hi]
 	clear(dots)
-	s.level.DotRows(dots, s.embedding(p.Rows[a.Table], s.outer[a.Table].Index[h.target]), s.historyEmbeddings(h, nil))
+	s.level.DotRows(dots, s.relevanceEmbedding(p.Rows[a.Table], s.outer[a.Table].Index[h.target]), s.historyEmbeddings(h, nil))
 	for j, id := range ids {
 		weights[j] = float32(gamma*dots[j]) + positions[j]
 		if id == target {
@@ -274,7 +274,7 @@ func (s *attentionStepper) pool(ln *goroutineScratch, h history) {
 	s.strengths[h.slot] = strength
 	for t := range s.tables {
 		dim := s.plan.Tables[t].Dim
-		s.sum(ln, rowOf(s.params.Rows[t], 2*h.slot, dim), s.weightedHistoryRows(h, t))
+		s.sumRows(ln, rowOf(s.params.Rows[t], 2*h.slot, dim), s.weightedHistoryRows(h, t))
 		s.level.Axpy(rowOf(s.params.Rows[t], 2*h.slot+1, dim), strength, rowOf(p.Rows[t], s.outer[t].Index[h.strength], dim))
 	}
 }
@@ -294,12 +294,12 @@ func (s *attentionStepper) backward() {
 	s.dscores = engine.Sized(s.dscores, len(s.weights))
 	s.inParallel(s.scoreTask)
 	// Examples share rows, so their gradients are added sequentially.
-	s.forEachHistory(s.inner.runner.lanes[0], 0, s.from.N, s.addGrads)
+	s.forEachHistory(s.inner.runner.lanes[0], 0, s.from.N, s.addPoolingGradients)
 }
 
 // scoreGrad computes the gradients of a history's scores. If g is the gradient of the pooled row and m that of the
 // strength, the result is softmax(s)ⱼ·(<g, rⱼ - pooled row> + m).
-func (s *attentionStepper) scoreGrad(_ *goroutineScratch, h history) {
+func (s *attentionStepper) scoreGrad(_ *goroutineScratch, h attendedIDList) {
 	dscores := s.dscores[h.lo:h.hi]
 	clear(dscores)
 	var common float32
@@ -314,9 +314,9 @@ func (s *attentionStepper) scoreGrad(_ *goroutineScratch, h history) {
 	}
 }
 
-// addGrads adds one history's contribution to the gradients of the rows that were pooled, and of the parameters that
+// addPoolingGradients adds one history's contribution to the gradients of the rows that were pooled, and of the parameters that
 // determined its scores.
-func (s *attentionStepper) addGrads(ln *goroutineScratch, h history) {
+func (s *attentionStepper) addPoolingGradients(ln *goroutineScratch, h attendedIDList) {
 	for t := range s.tables {
 		dim, grads := s.plan.Tables[t].Dim, s.res.RowGrads[t]
 		s.level.ScatterRows(grads, s.weightedHistoryRows(h, t), rowOf(s.got.RowGrads[t], 2*h.slot, dim), 0)
@@ -333,6 +333,6 @@ func (s *attentionStepper) addGrads(ln *goroutineScratch, h history) {
 	s.level.Add(s.got.DenseGrads[a.Positions][s.first[h.k]:][:len(dscores)], dscores)
 	s.level.Scale(dscores, s.p.Dense[a.Weights][2*h.k])
 	grads, target := s.res.RowGrads[a.Table], s.outer[a.Table].Index[h.target]
-	s.level.ScatterRows(grads[a.Skip:], s.historyEmbeddings(h, dscores), s.embedding(s.p.Rows[a.Table], target), 0)
-	s.sum(ln, s.embedding(grads, target), s.historyEmbeddings(h, dscores))
+	s.level.ScatterRows(grads[a.Skip:], s.historyEmbeddings(h, dscores), s.relevanceEmbedding(s.p.Rows[a.Table], target), 0)
+	s.sumRows(ln, s.relevanceEmbedding(grads, target), s.historyEmbeddings(h, dscores))
 }

@@ -57,7 +57,7 @@ func TestAttentionAgreesWithPyTorch(t *testing.T) {
 	for _, ids := range slices.Concat(want.Fields...) {
 		addField(in, ids...)
 	}
-	for _, level := range kernel.Levels() {
+	for _, level := range kernel.SupportedLevels() {
 		m, err := native.Compile(&tidemill.Spec{Architecture: tidemill.Architecture{Kind: tidemill.DeepFM, Dim: 4, Hidden: []int{6}}}, rankingShape(3, 5), level, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -106,7 +106,7 @@ func rankingBatch(n, length int) *engine.Inputs {
 func TestAttentionOfLargeBatchesOnSeveralProcessors(t *testing.T) {
 	const n, length = 700, 6
 	for _, kind := range kinds[1:] {
-		m, err := native.Compile(&tidemill.Spec{Architecture: tidemill.Architecture{Kind: kind, InitScale: 0.3}}, rankingShape(0, length), kernel.Best(), engine.NewCores(3))
+		m, err := native.Compile(&tidemill.Spec{Architecture: tidemill.Architecture{Kind: kind, InitScale: 0.3}}, rankingShape(0, length), kernel.Best(), engine.NewCoreBudget(3))
 		if err != nil {
 			t.Fatal(err)
 		}

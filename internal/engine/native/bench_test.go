@@ -48,7 +48,7 @@ func BenchmarkDeepFM(b *testing.B) {
 		n         int
 	}
 	var all []variant
-	for _, level := range kernel.Levels()[1:] {
+	for _, level := range kernel.SupportedLevels()[1:] {
 		for _, precision := range []string{tidemill.Float32, tidemill.BFloat16} {
 			for _, cores := range []int{1, runtime.GOMAXPROCS(0)} {
 				for _, n := range []int{512, 2048, 8192} {
@@ -60,7 +60,7 @@ func BenchmarkDeepFM(b *testing.B) {
 	for _, v := range all {
 		b.Run(fmt.Sprintf("level=%v/precision=%s/cores=%d/n=%d", v.level, v.precision, v.cores, v.n), func(b *testing.B) {
 			spec := &tidemill.Spec{Architecture: tidemill.Architecture{Kind: tidemill.DeepFM, Dim: 16, Hidden: []int{256, 128}, Precision: v.precision}}
-			m, err := native.Compile(spec, shape, v.level, engine.NewCores(v.cores))
+			m, err := native.Compile(spec, shape, v.level, engine.NewCoreBudget(v.cores))
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -10,7 +10,7 @@
 // ascending order. (Products in bfloat16 swap adjacent terms; see kernel.BFloat16.) The result of Predict or Evaluate
 // for a row does not depend on the other rows in the batch.
 //
-// If ids repeat within a batch, Step first sums over the examples that share an id (fold_first_layer.go), and skips hidden units
+// If ids repeat within a batch, Step first sums over the examples that share an id (distinct_id_layer.go), and skips hidden units
 // that are 0 for all examples (active_units.go). Its results then agree with those of Predict and Evaluate except in the last
 // few bits.
 //

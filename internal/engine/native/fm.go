@@ -7,9 +7,9 @@ import (
 
 // fmForward adds the pairwise interactions to the scores, in time linear in ids and factors (Rendle, Factorization
 // Machines, ICDM 2010, Lemma 3.1). With S[f] = Σⱼ xⱼ·v[f] and Q[f] = Σⱼ (xⱼ·v[f])² over the ids and then the dense
-// numbers, z[c] += ½ Σ_f (S[f]² - Q[f]), where f runs over the factors of output c. If embedsFactors is true, fmForward
+// numbers, z[c] += ½ Σ_f (S[f]² - Q[f]), where f runs over the factors of output c. If deepInputStartsWithFactors is true, fmForward
 // also copies the factors into the deep part's input.
-func (s *stepper) fmForward(ln *goroutineScratch, sp span, fm *engine.FM) {
+func (s *stepper) fmForward(ln *goroutineScratch, sp exampleRange, fm *engine.FM) {
 	in, k := s.in, s.plan.Outputs
 	width := k * fm.Dim
 	sums := sp.sliceBlockBuffer(s.sums, width)
@@ -21,7 +21,7 @@ func (s *stepper) fmForward(ln *goroutineScratch, sp span, fm *engine.FM) {
 		clear(sq)
 		if fm.Table >= 0 {
 			var embedded []float32
-			if s.embedsFactors() {
+			if s.deepInputStartsWithFactors() {
 				embedded = s.deep.acts[0][(sp.at+i)*s.plan.Deep.In:][:in.Fields*width]
 			}
 			s.level.SumFactors(sum, sq, embedded, s.factors(fm, e, s.p.Rows[fm.Table]))
@@ -39,9 +39,11 @@ func (s *stepper) fmForward(ln *goroutineScratch, sp span, fm *engine.FM) {
 	}
 }
 
-// embedsFactors reports whether the deep part needs an input that begins with the factors of each example's ids, in
+// deepInputStartsWithFactors reports whether the deep part needs an input that begins with the factors of each example's ids, in
 // order.
-func (s *stepper) embedsFactors() bool { return s.single && s.deep != nil && !s.deep.foldedForward }
+func (s *stepper) deepInputStartsWithFactors() bool {
+	return s.single && s.deep != nil && !s.deep.foldedForward
+}
 
 // factors returns the factors of example e's ids in v, which has the layout of the table's rows.
 func (s *stepper) factors(fm *engine.FM, e int, v []float32) kernel.Rows {
@@ -105,7 +107,7 @@ func (s *stepper) fmGrad(ln *goroutineScratch, fm *engine.FM) {
 		}
 	}
 	if fm.Dense >= 0 {
-		s.denseGrad(ln, fm.Dense)
+		s.denseLinearGrad(ln, fm.Dense)
 	}
 }
 

@@ -12,7 +12,7 @@ type layerStack struct {
 	layers    []engine.Layer
 	level     kernel.Level
 	precision kernel.Precision
-	// true if this batch's gradients of the first layer's weight and input are computed per distinct id (fold_first_layer.go)
+	// true if this batch's gradients of the first layer's weight and input are computed per distinct id (distinct_id_layer.go)
 	folding bool
 	// true if the first layer's product and bias are also computed per distinct id, into acts[1]; acts[0] is then
 	// unused
@@ -37,7 +37,7 @@ type layerStack struct {
 	dense  [][]float32      // gradient of each layer's W, restricted to the active units
 }
 
-func newStack(layers []engine.Layer, level kernel.Level, precision kernel.Precision) *layerStack {
+func newLayerStack(layers []engine.Layer, level kernel.Level, precision kernel.Precision) *layerStack {
 	n := len(layers)
 	s := &layerStack{
 		layers: layers, level: level, precision: precision,
@@ -52,8 +52,8 @@ func newStack(layers []engine.Layer, level kernel.Level, precision kernel.Precis
 	return s
 }
 
-// out returns the last layer's output.
-func (s *layerStack) out() []float32 { return s.acts[len(s.layers)] }
+// lastOutput returns the last layer's output.
+func (s *layerStack) lastOutput() []float32 { return s.acts[len(s.layers)] }
 
 // reserve sizes the buffers for blocks of n examples.
 func (s *layerStack) reserve(n int) {
@@ -95,11 +95,11 @@ func (s *layerStack) planTasks(st *stepper, input bool) {
 			st.layouts = append(st.layouts, func(*goroutineScratch) {
 				if st.learn && !st.direct && !(l == 0 && s.folding) && !s.pruned {
 					s.transposed[l].Reset(s.level, s.precision, layer.In, layer.Out)
-					s.transposed[l].PackT(st.p.Dense[layer.Weight])
+					s.transposed[l].PackTransposed(st.p.Dense[layer.Weight])
 				}
 			})
 		}
-		st.addWeightGrad(layer.Weight, layer.In, layer.Out, &s.packed[l], func() (x, g []float32) {
+		st.planWeightGradientTasks(layer.Weight, layer.In, layer.Out, &s.packed[l], func() (x, g []float32) {
 			if l == 0 && s.folding || s.pruned {
 				return nil, nil
 			}
@@ -108,17 +108,17 @@ func (s *layerStack) planTasks(st *stepper, input bool) {
 		for from := 0; l > 0 && from < layer.In; from += weightRows {
 			st.grads = append(st.grads, func(ln *goroutineScratch) {
 				if s.pruned {
-					s.activeGrad(st, ln, l, from)
+					s.addActiveUnitWeightGrad(st, ln, l, from)
 				}
 			})
 		}
-		st.grads = append(st.grads, func(*goroutineScratch) { s.sumGrads(st, l) })
+		st.grads = append(st.grads, func(*goroutineScratch) { s.addBiasAndNormGradients(st, l) })
 	}
 }
 
-// addWeightGrad adds the tasks that compute dW += xᵀ·g for a weight [in × out]. The tasks call operands to get x [B ×
+// planWeightGradientTasks adds the tasks that compute dW += xᵀ·g for a weight [in × out]. The tasks call operands to get x [B ×
 // in] and g [B × out], which are nil if other tasks compute this gradient. packed is the packed form of g.
-func (s *stepper) addWeightGrad(weight, in, out int, packed *kernel.Panels, operands func() (x, g []float32)) {
+func (s *stepper) planWeightGradientTasks(weight, in, out int, packed *kernel.Panels, operands func() (x, g []float32)) {
 	for from := 0; from < in; from += weightRows {
 		s.grads = append(s.grads, func(ln *goroutineScratch) {
 			n := s.block.n()
@@ -129,7 +129,7 @@ func (s *stepper) addWeightGrad(weight, in, out int, packed *kernel.Panels, oper
 			case !s.direct:
 				ln.gemm.WeightGrad(dw, x[:n*in], packed, in, from, min(from+weightRows, in))
 			case from == 0:
-				ln.gemm.TN(dw, x[:n*in], g[:n*out], in, out, n)
+				ln.gemm.AddProductTransA(dw, x[:n*in], g[:n*out], in, out, n)
 			}
 		})
 	}
@@ -142,8 +142,8 @@ func addRows(level kernel.Level, sums, rows []float32) {
 	}
 }
 
-// sumGrads adds the gradients of a layer's bias, gain and shift.
-func (s *layerStack) sumGrads(st *stepper, l int) {
+// addBiasAndNormGradients adds the gradients of a layer's bias, gain and shift.
+func (s *layerStack) addBiasAndNormGradients(st *stepper, l int) {
 	layer, n, dense := s.layers[l], st.block.n(), st.res.DenseGrads
 	g := s.grads[l+1][:n*s.backwardWidth(l+1)]
 	if s.pruned {
@@ -151,7 +151,7 @@ func (s *layerStack) sumGrads(st *stepper, l int) {
 		sums := v.sums[:len(v.units)]
 		clear(sums)
 		addRows(s.level, sums, g)
-		s.level.SpreadColumns(dense[layer.Bias], sums, &v.of)
+		s.level.AddToSelectedColumns(dense[layer.Bias], sums, &v.of)
 		return
 	}
 	addRows(s.level, dense[layer.Bias], g)
@@ -169,7 +169,7 @@ func (s *layerStack) sumGrads(st *stepper, l int) {
 }
 
 // forward computes the outputs of all layers from acts[0], with the dropout rate drop.
-func (s *layerStack) forward(st *stepper, ln *goroutineScratch, sp span, drop float32) {
+func (s *layerStack) forward(st *stepper, ln *goroutineScratch, sp exampleRange, drop float32) {
 	n := sp.n()
 	for l, layer := range s.layers {
 		h := sp.sliceBlockBuffer(s.acts[l+1], layer.Out)
@@ -208,10 +208,10 @@ func (s *layerStack) forward(st *stepper, ln *goroutineScratch, sp span, drop fl
 // addProduct adds a·W to c for an unpacked W [k × n]. It sums in the same order as Gemm.Dense.
 func (ln *goroutineScratch) addProduct(c, a, w []float32, m, n, k int) {
 	if n == 1 { // for a single column, Gemm.NN would sum in a different order than Gemm.Dense
-		ln.gemm.NT(c, a, w, m, n, k)
+		ln.gemm.AddProductTransB(c, a, w, m, n, k)
 		return
 	}
-	ln.gemm.NN(c, a, w, m, n, k)
+	ln.gemm.AddProduct(c, a, w, m, n, k)
 }
 
 // dropOut zeroes the units that the examples' keys select, and scales up the others.
@@ -255,7 +255,7 @@ func applyLayerNorm(h, norm, inv, gain, shift []float32) {
 // For a layer with output y, let g be the gradient of y, set to 0 where y is not positive. Then dx = g·Wᵀ, and the
 // tasks of planTasks add dW += xᵀ·g and db += Σᵢ gᵢ. The gradient of the stack's input is computed only if input is
 // true.
-func (s *layerStack) backward(st *stepper, ln *goroutineScratch, sp span, drop float32, input bool) {
+func (s *layerStack) backward(st *stepper, ln *goroutineScratch, sp exampleRange, drop float32, input bool) {
 	n := sp.n()
 	last := len(s.layers) - 1
 	for l := last; l >= 0; l-- {
@@ -272,11 +272,11 @@ func (s *layerStack) backward(st *stepper, ln *goroutineScratch, sp span, drop f
 		}
 		if layer.Gain >= 0 {
 			copy(sp.sliceBlockBuffer(s.outs[l], layer.Out), g)
-			normGrad(g, sp.sliceBlockBuffer(s.norms[l], layer.Out), sp.sliceBlockBuffer(s.invs[l], 1), st.p.Dense[layer.Gain])
+			layerNormBackward(g, sp.sliceBlockBuffer(s.norms[l], layer.Out), sp.sliceBlockBuffer(s.invs[l], 1), st.p.Dense[layer.Gain])
 		}
 		switch {
 		case l == 0 && s.folding:
-			st.putStrips(sp, g)
+			st.copyGradientsToStrips(sp, g)
 		case !st.direct:
 			s.packed[l].PutRows(sp.at, g)
 		}
@@ -286,7 +286,7 @@ func (s *layerStack) backward(st *stepper, ln *goroutineScratch, sp span, drop f
 		dx := sp.sliceBlockBuffer(s.grads[l], s.backwardWidth(l))
 		if st.direct {
 			clear(dx)
-			ln.gemm.NT(dx, g, st.p.Dense[layer.Weight], n, layer.In, layer.Out)
+			ln.gemm.AddProductTransB(dx, g, st.p.Dense[layer.Weight], n, layer.In, layer.Out)
 			continue
 		}
 		var y []float32
@@ -297,9 +297,9 @@ func (s *layerStack) backward(st *stepper, ln *goroutineScratch, sp span, drop f
 	}
 }
 
-// normGrad converts g from the gradient of normalise's output to the gradient of its input. With q = gain·g: dh = (q -
+// layerNormBackward converts g from the gradient of normalise's output to the gradient of its input. With q = gain·g: dh = (q -
 // mean(q) - norm·mean(q·norm)) / deviation.
-func normGrad(g, norm, inv, gain []float32) {
+func layerNormBackward(g, norm, inv, gain []float32) {
 	w := len(gain)
 	for i, s := range inv {
 		row, x := g[i*w:(i+1)*w], norm[i*w:(i+1)*w]

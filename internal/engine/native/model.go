@@ -7,7 +7,7 @@ import (
 )
 
 // Compile plans the architecture of s for features of the given shape. level is the instruction level to compute with,
-// one of kernel.Levels. Steppers borrow idle cores from cores, which may be nil. Compile returns tidemill.ErrInvalid
+// one of kernel.SupportedLevels. Steppers borrow idle cores from cores, which may be nil. Compile returns tidemill.ErrInvalid
 // for specs that engine.NewPlan rejects.
 func Compile(s *tidemill.Spec, shape engine.Shape, level kernel.Level, cores *engine.CoreBudget) (engine.Model, error) {
 	p, err := engine.NewPlan(s, shape)
@@ -41,20 +41,20 @@ func (m *model) NewStepper() engine.Stepper {
 		s.res.DenseGrads[k] = make([]float32, t.Len())
 	}
 	if p.Deep != nil {
-		s.deep = newStack(p.Deep.Layers, s.level, p.Precision)
+		s.deep = newLayerStack(p.Deep.Layers, s.level, p.Precision)
 	}
 	if x := p.Interaction; x != nil && len(x.Bottom) > 0 {
-		s.bottom = newStack(x.Bottom, s.level, p.Precision)
+		s.bottom = newLayerStack(x.Bottom, s.level, p.Precision)
 	}
 	if p.Cross != nil {
-		s.cross = newCrossState(p.Cross, s.level, p.Precision)
+		s.cross = newCrossLayerActivations(p.Cross, s.level, p.Precision)
 	}
 	for w := range p.Shape.Width {
 		s.counting = append(s.counting, int32(w))
 	}
 	s.planTasks()
 	if p.Attention != nil {
-		return newAttentive(s)
+		return newAttentionStepper(s)
 	}
 	return s
 }

@@ -18,7 +18,7 @@ import (
 )
 
 func TestConformance(t *testing.T) {
-	for _, level := range kernel.Levels() {
+	for _, level := range kernel.SupportedLevels() {
 		t.Run(level.String(), func(t *testing.T) {
 			if level != kernel.Best() {
 				testrun.SkipUnlessSlow(t, "the default run checks only the level that this machine uses")
@@ -111,7 +111,7 @@ func initial(m engine.Model, look []engine.Lookup) *engine.Params {
 // A row's prediction has the same bits alone as in a batch, so the judge's batched scores match serving's single
 // predictions.
 func TestRowsAreIndependent(t *testing.T) {
-	for _, level := range kernel.Levels() {
+	for _, level := range kernel.SupportedLevels() {
 		for _, kind := range kinds {
 			rowsAreIndependent(t, tidemill.Architecture{Kind: kind}, level)
 		}
@@ -147,7 +147,7 @@ func rowsAreIndependent(t *testing.T, a tidemill.Architecture, level kernel.Leve
 // A step gives the same bits on any number of cores, even while other steppers use them.
 func TestProcessorsChangeNoBits(t *testing.T) {
 	const fields, width = 5, 3
-	for _, level := range kernel.Levels() {
+	for _, level := range kernel.SupportedLevels() {
 		n := 512 + 77 // the batch spans two blocks
 		if level == kernel.Best() {
 			n += 512
@@ -156,7 +156,7 @@ func TestProcessorsChangeNoBits(t *testing.T) {
 			for _, precision := range []string{tidemill.Float32, tidemill.BFloat16} {
 				spec := &tidemill.Spec{Architecture: tidemill.Architecture{Kind: kind, Precision: precision}}
 				shape := engine.Shape{Fields: fields, Width: width, IsCross: make([]bool, fields), FieldNames: make([]string, fields), Outputs: 1}
-				cores := engine.NewCores(3)
+				cores := engine.NewCoreBudget(3)
 				alone, err := native.Compile(spec, shape, level, nil)
 				if err != nil {
 					t.Fatal(err)
@@ -239,7 +239,7 @@ func TestLearns(t *testing.T) {
 }
 
 func TestProfile(t *testing.T) {
-	for _, level := range kernel.Levels() {
+	for _, level := range kernel.SupportedLevels() {
 		want := "native/" + runtime.GOARCH + "/" + runtime.Version() + "/" + level.String()
 		if got := compileAt(t, tidemill.Logistic, 1, 0, level).Profile(); got != want {
 			t.Errorf("profile %q, want %q", got, want)
@@ -255,7 +255,7 @@ func TestLevelsAgree(t *testing.T) {
 		reference := compileAt(t, kind, fields, width, kernel.Generic)
 		in, look, p := batch(reference, n, fields, width)
 		want := reference.NewStepper().Step(in, look, p)
-		for _, level := range kernel.Levels()[1:] {
+		for _, level := range kernel.SupportedLevels()[1:] {
 			got := compileAt(t, kind, fields, width, level).NewStepper().Step(in, look, p)
 			agree := func(what string, got, want []float32) {
 				var scale float64

@@ -6,7 +6,7 @@ import (
 )
 
 // Sizes for splitting a batch. Only foldedRows, the block size when the first layer is computed per distinct id
-// (fold_first_layer.go), affects the bits of results. Otherwise a row's results are independent of other rows, and sums over
+// (distinct_id_layer.go), affects the bits of results. Otherwise a row's results are independent of other rows, and sums over
 // examples continue from one block to the next.
 const (
 	// blockRows is the number of examples in a block. A block completes its forward and backward pass before the next
@@ -26,18 +26,18 @@ const (
 	weightRows = 48
 )
 
-// span is the range of examples [lo, hi) of the batch. at is the position of example lo within its block.
-type span struct{ lo, hi, at int }
+// exampleRange is the range of examples [lo, hi) of the batch. at is the position of example lo within its block.
+type exampleRange struct{ lo, hi, at int }
 
-func (sp span) n() int { return sp.hi - sp.lo }
+func (sp exampleRange) n() int { return sp.hi - sp.lo }
 
 // sliceBlockBuffer returns the span's part of a per-block buffer that has width values per example.
-func (sp span) sliceBlockBuffer(v []float32, width int) []float32 {
+func (sp exampleRange) sliceBlockBuffer(v []float32, width int) []float32 {
 	return v[sp.at*width : (sp.at+sp.n())*width]
 }
 
 // sliceBatchBuffer returns the span's part of a per-batch buffer that has width values per example.
-func (sp span) sliceBatchBuffer(v []float32, width int) []float32 {
+func (sp exampleRange) sliceBatchBuffer(v []float32, width int) []float32 {
 	return v[sp.lo*width : sp.hi*width]
 }
 
@@ -63,7 +63,7 @@ type stepper struct {
 	single   bool      // true if each field of each example has exactly one id
 	ones     []float32 // slice of ones that stands in for empty Inputs.Values
 	counting []int32   // the sequence 0, 1, 2, …, with enough entries to index an example's dense numbers or a block's outputs
-	block    span
+	block    exampleRange
 
 	scores  []float32 // logits or predicted values, [N × K]
 	dscores []float32 // gradient of the batch's loss with respect to scores, [N × K]
@@ -77,9 +77,9 @@ type stepper struct {
 	bottom   *layerStack // DLRM's bottom layers; nil if there are none
 	vectors  []float32
 	dvectors []float32
-	cross    *crossState
-	folded   []foldedField // each embedded field's buffers for computing the first layer per distinct id
-	strips   []float32     // gradients of the first layer's product, [B × units], stored strip by strip
+	cross    *crossLayerActivations
+	folded   []distinctIDBuffers // each embedded field's buffers for computing the first layer per distinct id
+	strips   []float32           // gradients of the first layer's product, [B × units], stored strip by strip
 
 	dropped []float32 // predictions of the forward pass with dropout, [N × K]
 	unused  []float32 // losses of the forward pass with dropout, [N]
@@ -100,13 +100,13 @@ func (s *stepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup
 		panic("native: Predict needs a destination of N × Outputs values")
 	}
 	s.evaluate, s.learn, s.dst = false, false, dst
-	s.run(in, look, p)
+	s.runBatch(in, look, p)
 	s.dst = nil
 }
 
 // Evaluate implements engine.Stepper.
 func (s *stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
-	return s.compute(in, look, p, false)
+	return s.computeLossAndGradients(in, look, p, false)
 }
 
 // Step implements engine.Stepper.
@@ -114,13 +114,13 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	if d := s.plan.Deep; d != nil && d.Dropout > 0 && len(in.Keys) != in.N {
 		panic("native: Step with dropout needs a key for each example")
 	}
-	return s.compute(in, look, p, true)
+	return s.computeLossAndGradients(in, look, p, true)
 }
 
 // Err implements engine.Stepper. It always returns nil.
 func (s *stepper) Err() error { return nil }
 
-func (s *stepper) compute(in *engine.Inputs, look []engine.Lookup, p *engine.Params, learn bool) *engine.Result {
+func (s *stepper) computeLossAndGradients(in *engine.Inputs, look []engine.Lookup, p *engine.Params, learn bool) *engine.Result {
 	s.plan.MustFit("native", in, look, p)
 	if len(in.Labels) != in.N {
 		panic("native: a step needs a label for each example")
@@ -138,13 +138,13 @@ func (s *stepper) compute(in *engine.Inputs, look []engine.Lookup, p *engine.Par
 		}
 	}
 	s.evaluate, s.learn, s.dst = true, learn, r.Predictions
-	s.run(in, look, p)
+	s.runBatch(in, look, p)
 	return r
 }
 
-// run computes a batch's predictions into s.dst, its losses if s.evaluate is true, and its gradients if s.learn is
+// runBatch computes a batch's predictions into s.dst, its losses if s.evaluate is true, and its gradients if s.learn is
 // true.
-func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
+func (s *stepper) runBatch(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	s.in, s.look, s.p = in, look, p
 	k := s.plan.Outputs
 	s.scores, s.dscores = engine.Sized(s.scores, in.N*k), engine.Sized(s.dscores, in.N*k)
@@ -175,21 +175,21 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params)
 	for len(s.counting) < rows*s.plan.Outputs {
 		s.counting = append(s.counting, int32(len(s.counting)))
 	}
-	s.reserve(rows)
+	s.reserveBuffers(rows)
 	alone := in.N < parallelRows
 	cores := s.runner.cores
-	cores.Enter()
-	defer cores.Leave()
+	cores.ClaimOwnCore()
+	defer cores.ReleaseCore()
 	s.runner.run(len(s.layouts), alone, s.doLayout)
 	for lo := 0; lo < in.N; lo += rows {
-		s.block = span{lo: lo, hi: min(lo+rows, in.N)}
+		s.block = exampleRange{lo: lo, hi: min(lo+rows, in.N)}
 		s.prepareGradients(s.block.n())
 		if s.deep != nil && s.deep.folding {
 			s.foldFirstLayer(alone)
 		}
 		s.runner.run((s.block.n()+chunkRows-1)/chunkRows, alone, s.doChunk)
 		if s.deep != nil && s.deep.pruned {
-			s.backwardActive(alone)
+			s.backwardOverActiveUnits(alone)
 		}
 		if s.learn {
 			s.runner.run(len(s.grads), alone, s.doGrad)
@@ -201,8 +201,8 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params)
 	s.in, s.look, s.p = nil, nil, nil
 }
 
-// reserve sizes the buffers for blocks of at most n examples.
-func (s *stepper) reserve(n int) {
+// reserveBuffers sizes the buffers for blocks of at most n examples.
+func (s *stepper) reserveBuffers(n int) {
 	if f := s.plan.FM; f != nil {
 		s.sums = engine.Sized(s.sums, n*s.plan.Outputs*f.Dim)
 	}
@@ -240,9 +240,9 @@ func (s *stepper) prepareGradients(n int) {
 }
 
 // chunkAt returns the span of the block's chunk with the given task number.
-func (s *stepper) chunkAt(task int) span {
+func (s *stepper) chunkAt(task int) exampleRange {
 	at := task * chunkRows
-	return span{lo: s.block.lo + at, hi: min(s.block.lo+at+chunkRows, s.block.hi), at: at}
+	return exampleRange{lo: s.block.lo + at, hi: min(s.block.lo+at+chunkRows, s.block.hi), at: at}
 }
 
 // runChunk runs the forward and backward pass of one chunk. If inactive units are skipped, it stops at the scores'
@@ -267,7 +267,7 @@ func (s *stepper) runChunk(ln *goroutineScratch, task int) {
 }
 
 // forward computes a span's scores, and keeps the activations for the backward pass.
-func (s *stepper) forward(ln *goroutineScratch, sp span, dropping bool) {
+func (s *stepper) forward(ln *goroutineScratch, sp exampleRange, dropping bool) {
 	plan := s.plan
 	scores := sp.sliceBatchBuffer(s.scores, plan.Outputs)
 	for i := 0; i < len(scores); i += plan.Outputs {
@@ -278,7 +278,7 @@ func (s *stepper) forward(ln *goroutineScratch, sp span, dropping bool) {
 	}
 	if f := plan.FM; f != nil {
 		if s.deep != nil && s.deep.foldedForward {
-			s.addFactors(sp, f)
+			s.addFMToScores(sp, f)
 		} else {
 			s.wideForward(ln, sp, f.Table, f.Dense, plan.Outputs*(1+f.Dim))
 			s.fmForward(ln, sp, f)
@@ -288,7 +288,7 @@ func (s *stepper) forward(ln *goroutineScratch, sp span, dropping bool) {
 		if x := plan.Interaction; x != nil {
 			s.interactForward(ln, sp, x)
 		} else {
-			s.embed(sp, d)
+			s.fillDeepInput(sp, d)
 		}
 		if plan.Cross != nil {
 			s.crossForward(ln, sp, plan.Cross, d.In)
@@ -298,7 +298,7 @@ func (s *stepper) forward(ln *goroutineScratch, sp span, dropping bool) {
 }
 
 // backward computes a span's gradients of the layers' outputs from s.dscores.
-func (s *stepper) backward(ln *goroutineScratch, sp span) {
+func (s *stepper) backward(ln *goroutineScratch, sp exampleRange) {
 	plan := s.plan
 	d := plan.Deep
 	if d == nil {
@@ -306,7 +306,7 @@ func (s *stepper) backward(ln *goroutineScratch, sp span) {
 	}
 	s.deepBackward(ln, sp, d)
 	if plan.FM != nil && s.deep.foldedForward {
-		s.scaleFactors(sp, plan.FM)
+		s.scaleFactorSumsByGradient(sp, plan.FM)
 	}
 	if plan.Cross != nil {
 		s.crossBackward(ln, sp, plan.Cross, d.In, d.Table >= 0)
@@ -352,29 +352,29 @@ func (s *stepper) planTasks() {
 				if len(x.Bottom) > 0 {
 					first = x.Dim
 				}
-				s.scatter(s.dvectors, width, first, embeddingColumns{x.Table, x.Fields, 0, x.Dim})
+				s.scatterFieldGradients(s.dvectors, width, first, embeddingColumns{x.Table, x.Fields, 0, x.Dim})
 			})
 		case x == nil && d.Table >= 0 && plan.FM == nil:
 			s.grads = append(s.grads, func(*goroutineScratch) {
 				if !s.deep.folding {
-					s.scatter(s.deep.grads[0], d.In, 0, embeddingColumns{d.Table, d.Fields, d.Skip, d.Dim})
+					s.scatterFieldGradients(s.deep.grads[0], d.In, 0, embeddingColumns{d.Table, d.Fields, d.Skip, d.Dim})
 				}
 			})
 		}
 		if d.Table >= 0 {
-			s.planFolds(d)
+			s.planPerIDFirstLayer(d)
 		}
 		s.deep.planTasks(s, d.Table >= 0 || plan.Interaction != nil)
 		if s.bottom != nil {
 			s.bottom.planTasks(s, false)
 		}
 		if plan.Cross != nil {
-			s.planCross(plan.Cross, d.In)
+			s.planCrossLayerTasks(plan.Cross, d.In)
 		}
 		s.grads = append(s.grads, func(ln *goroutineScratch) {
 			b := s.block
 			units := d.Layers[len(d.Layers)-1].Out
-			ln.gemm.TN(s.res.DenseGrads[d.Head], s.deep.out()[:b.n()*units], b.sliceBatchBuffer(s.dscores, plan.Outputs), units, plan.Outputs, b.n())
+			ln.gemm.AddProductTransA(s.res.DenseGrads[d.Head], s.deep.lastOutput()[:b.n()*units], b.sliceBatchBuffer(s.dscores, plan.Outputs), units, plan.Outputs, b.n())
 		})
 	}
 	s.grads = append(s.grads, func(*goroutineScratch) { s.biasGrad() })
@@ -382,7 +382,7 @@ func (s *stepper) planTasks() {
 	s.doProducts = func(ln *goroutineScratch, task int) { s.products[task](ln) }
 	s.doGrad = func(ln *goroutineScratch, task int) { s.grads[task](ln) }
 	s.doChunk = s.runChunk
-	s.doPackRest = s.packRest
+	s.doPackRest = s.packBackwardWeights
 	s.doBackward = func(ln *goroutineScratch, task int) { s.backward(ln, s.chunkAt(task)) }
 }
 

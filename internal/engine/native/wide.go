@@ -2,7 +2,7 @@ package native
 
 // wideForward adds the linear part: z += Σⱼ xⱼ·row[:K] + Σ_w d[w]·dense[w,:]. Rows are dim
 // long; only their first K values are linear weights.
-func (s *stepper) wideForward(ln *goroutineScratch, sp span, table, dense, dim int) {
+func (s *stepper) wideForward(ln *goroutineScratch, sp exampleRange, table, dense, dim int) {
 	in, k := s.in, s.plan.Outputs
 	if table >= 0 {
 		rows, index := s.p.Rows[table], s.look[table].Index
@@ -27,7 +27,7 @@ func (s *stepper) wideForward(ln *goroutineScratch, sp span, table, dense, dim i
 		}
 	}
 	if dense >= 0 {
-		ln.gemm.NN(sp.sliceBatchBuffer(s.scores, k), sp.sliceBatchBuffer(in.Dense, in.Width), s.p.Dense[dense], sp.n(), k, in.Width)
+		ln.gemm.AddProduct(sp.sliceBatchBuffer(s.scores, k), sp.sliceBatchBuffer(in.Dense, in.Width), s.p.Dense[dense], sp.n(), k, in.Width)
 	}
 }
 
@@ -39,7 +39,7 @@ func (s *stepper) wideGrad(ln *goroutineScratch, table, dense, dim int) {
 		}
 	}
 	if dense >= 0 {
-		s.denseGrad(ln, dense)
+		s.denseLinearGrad(ln, dense)
 	}
 }
 
@@ -79,8 +79,8 @@ func addToIndexedRows(rows []float32, index []int32, dim int, dz float32) {
 	}
 }
 
-// denseGrad adds the block's gradient of the dense numbers' linear weights.
-func (s *stepper) denseGrad(ln *goroutineScratch, dense int) {
+// denseLinearGrad adds the block's gradient of the dense numbers' linear weights.
+func (s *stepper) denseLinearGrad(ln *goroutineScratch, dense int) {
 	in, k, b := s.in, s.plan.Outputs, s.block
-	ln.gemm.TN(s.res.DenseGrads[dense], b.sliceBatchBuffer(in.Dense, in.Width), b.sliceBatchBuffer(s.dscores, k), in.Width, k, b.n())
+	ln.gemm.AddProductTransA(s.res.DenseGrads[dense], b.sliceBatchBuffer(in.Dense, in.Width), b.sliceBatchBuffer(s.dscores, k), in.Width, k, b.n())
 }

@@ -50,7 +50,7 @@ const (
 
 // New validates t and builds a Forest from it.
 func New(t *Trees) (*Forest, error) {
-	width, err := t.check()
+	width, err := t.validateAndCountColumns()
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func New(t *Trees) (*Forest, error) {
 	}
 	for i := range t.Nodes {
 		n := &t.Nodes[i]
-		f.nodes[i] = laidOut(n, int32(i))
+		f.nodes[i] = toTraversalNode(n, int32(i))
 		if n.Test == OneOf {
 			k := int(n.Split)
 			f.nodes[i].split, f.nodes[i].among, f.nodes[i].set, f.nodes[i].words = math.Inf(1), 1, sets[k], int32(len(t.Sets[k]))
@@ -77,9 +77,9 @@ func New(t *Trees) (*Forest, error) {
 	return f, nil
 }
 
-// laidOut converts a Node to a node, reducing all order comparisons to x ≤ s. The test x < s becomes x ≤ the float just
+// toTraversalNode converts a Node to a node, reducing all order comparisons to x ≤ s. The test x < s becomes x ≤ the float just
 // below s, and x > s becomes x ≤ s with the children swapped.
-func laidOut(n *Node, at int32) node {
+func toTraversalNode(n *Node, at int32) node {
 	left, right, missing := n.Left, n.Right, n.Right
 	if n.MissingLeft {
 		missing = n.Left
@@ -144,8 +144,8 @@ func (f *Forest) Width() int { return f.width }
 // Outputs returns the number of sums per row.
 func (f *Forest) Outputs() int { return len(f.base) }
 
-// Trees returns the number of trees.
-func (f *Forest) Trees() int { return len(f.trees) }
+// TreeCount returns the number of trees.
+func (f *Forest) TreeCount() int { return len(f.trees) }
 
 // Sum writes the sums of n rows to dst [n × Outputs]. x is [n × width], and width must be at least Width. Missing
 // values are NaN.
@@ -163,12 +163,12 @@ func (f *Forest) Sum(dst, x []float64, n, width int) {
 		for _, t := range f.trees {
 			i := from
 			for ; t.quick && i+4 <= to; i += 4 {
-				for k, at := range f.walk4(t.root, x[i*width:(i+4)*width], width) {
+				for k, at := range f.findLeavesOfFourRows(t.root, x[i*width:(i+4)*width], width) {
 					f.addLeafWeights(t.single, dst[(i+k)*outputs:(i+k+1)*outputs], at)
 				}
 			}
 			for ; i < to; i++ {
-				f.addLeafWeights(t.single, dst[i*outputs:(i+1)*outputs], f.walk(t.root, x[i*width:(i+1)*width]))
+				f.addLeafWeights(t.single, dst[i*outputs:(i+1)*outputs], f.findLeaf(t.root, x[i*width:(i+1)*width]))
 			}
 		}
 	}
@@ -191,9 +191,9 @@ func (f *Forest) addLeafWeights(single int32, sums []float64, at int32) {
 	}
 }
 
-// walk4 returns the leaves that four rows reach in a tree whose nodes can all be evaluated without branching. The four
+// findLeavesOfFourRows returns the leaves that four rows reach in a tree whose nodes can all be evaluated without branching. The four
 // traversals are independent, so the CPU can overlap them.
-func (f *Forest) walk4(root int32, x []float64, width int) [4]int32 {
+func (f *Forest) findLeavesOfFourRows(root int32, x []float64, width int) [4]int32 {
 	nodes, words := f.nodes, f.words
 	x0, x1, x2, x3 := x[:width], x[width:][:width], x[2*width:][:width], x[3*width:][:width]
 	a, b, c, d := root, root, root, root
@@ -223,7 +223,7 @@ func (n *node) nextNode(x []float64, words []uint64) int32 {
 	return n.next[(more+missing+n.among&^uint8(word>>(k&63)))&3]
 }
 
-func (f *Forest) walk(at int32, x []float64) int32 {
+func (f *Forest) findLeaf(at int32, x []float64) int32 {
 	for {
 		n := &f.nodes[at]
 		next := int32(0)

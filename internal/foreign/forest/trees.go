@@ -53,9 +53,9 @@ const (
 	MaxOutputs = 1 << 12
 )
 
-// check returns the number of columns that the trees read. It returns an error for cycles and for indexes that are out
+// validateAndCountColumns returns the number of columns that the trees read. It returns an error for cycles and for indexes that are out
 // of range.
-func (t *Trees) check() (width int, err error) {
+func (t *Trees) validateAndCountColumns() (width int, err error) {
 	width = 1 // traversal reads column 0 even at a leaf, and ignores the value
 	if len(t.Base) == 0 || len(t.Base) > MaxOutputs {
 		return 0, fmt.Errorf("the model has %d outputs, but must have 1 to %d", len(t.Base), MaxOutputs)

@@ -23,13 +23,13 @@ func TestAttributes(t *testing.T) {
 		{"Dropout", nil, []*tensor{x, floatTensor(nil, []float32{0.5}), intTensor(bools, nil, []int64{1})}, nil},
 		{"Relu", map[string]attr{"slope": {f: 1}}, []*tensor{x}, nil},
 	} {
-		n, graph := &node{op: c.op, attrs: c.attrs, out: []string{"y"}}, &compiler{slot: map[string]int{}, m: newMachine()}
+		n, graph := &node{op: c.op, attrs: c.attrs, out: []string{"y"}}, &compiler{slot: map[string]int{}, m: newRunContext()}
 		graph.m.begin(foldBudget)
 		for i, in := range c.in {
 			n.in = append(n.in, "abc"[i:i+1])
 			graph.assignSlot(n.in[i], in)
 		}
-		if err := graph.add(n, opsOf()[""][c.op], mostOps); (err != nil) != (c.want == nil) {
+		if err := graph.compileNode(n, supportedOps()[""][c.op], mostOps); (err != nil) != (c.want == nil) {
 			t.Errorf("%s %v: %v", c.op, c.attrs, err)
 		} else if got := formatElements(graph.fixed[graph.slot["y"]]); c.want != nil && !slices.Equal(got, c.want) {
 			t.Errorf("%s %v: %v, want %v", c.op, c.attrs, got, c.want)

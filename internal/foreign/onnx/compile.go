@@ -29,7 +29,7 @@ const (
 	mostMLOps         = 4 // highest supported version of ai.onnx.ml
 )
 
-func checkVersions(m *model) error {
+func checkOpsetVersions(m *model) error {
 	if v, ok := m.opsets[""]; ok && (v < leastOps || v > mostOps) {
 		return fmt.Errorf("it uses opset version %d, and %d to %d are supported: export it with target_opset=%d", v, leastOps, mostOps, min(max(v, leastOps), mostOps))
 	}
@@ -51,14 +51,14 @@ type compiler struct {
 }
 
 func compile(m *model) (*program, error) {
-	if err := checkVersions(m); err != nil {
+	if err := checkOpsetVersions(m); err != nil {
 		return nil, err
 	}
-	known := opsOf()
+	known := supportedOps()
 	if unknown := unknownOps(m, known); len(unknown) > 0 {
 		return nil, fmt.Errorf("it has ops that are not built in: %s. Use trees, a linear model or a dense network, or append the model's score to the rows as a column", strings.Join(unknown, ", "))
 	}
-	c := &compiler{slot: map[string]int{"": -1}, m: newMachine(), lenient: true}
+	c := &compiler{slot: map[string]int{"": -1}, m: newRunContext(), lenient: true}
 	c.m.begin(foldBudget)
 	for name, t := range m.fixed {
 		c.assignSlot(name, t)
@@ -70,7 +70,7 @@ func compile(m *model) (*program, error) {
 	}
 	for i := range m.nodes {
 		n := &m.nodes[i]
-		if err := c.add(n, known[n.domain][n.op], m.opsets[n.domain]); err != nil {
+		if err := c.compileNode(n, known[n.domain][n.op], m.opsets[n.domain]); err != nil {
 			return nil, fmt.Errorf("op %s: %w", n.op, err)
 		}
 	}
@@ -101,7 +101,7 @@ func (c *compiler) assignSlot(name string, t *tensor) int {
 	return c.slot[name]
 }
 
-func (c *compiler) add(n *node, mk opBuilder, version int64) error {
+func (c *compiler) compileNode(n *node, mk opBuilder, version int64) error {
 	s := step{node: n}
 	all := true
 	for i, name := range n.in {
@@ -137,7 +137,7 @@ func (c *compiler) add(n *node, mk opBuilder, version int64) error {
 		c.steps = append(c.steps, s)
 		return nil
 	}
-	got, err := callOp(s.do, c.m, c.appendTensors(c.fixed, s.in, nil)) // all inputs are constant, so compute the result once
+	got, err := callOpRecoveringPanic(s.do, c.m, c.appendTensors(c.fixed, s.in, nil)) // all inputs are constant, so compute the result once
 	if err != nil {
 		return err
 	}
@@ -190,7 +190,7 @@ func (c *compiler) choosePredictionOutput(m *model) error {
 	}
 	slices.Reverse(kept)
 	c.steps = kept
-	c.steps = fuse(&c.program)
+	c.steps = fuseDenseLayers(&c.program)
 	return nil
 }
 
@@ -207,7 +207,7 @@ func (p *program) run(m *runContext, inputs []*tensor) (*tensor, error) {
 		if m.trace != nil {
 			m.trace(s.node, in)
 		}
-		out, err := callOp(s.do, m, in)
+		out, err := callOpRecoveringPanic(s.do, m, in)
 		if err != nil {
 			return nil, fmt.Errorf("op %s: %w", s.node.op, err)
 		}

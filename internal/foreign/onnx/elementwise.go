@@ -31,7 +31,7 @@ func broadcastShape(m *runContext, a, b []int) ([]int, error) {
 			return nil, fmt.Errorf("shapes %v and %v are incompatible", a, b)
 		}
 	}
-	m.spendShape(out)
+	m.chargeBudgetForShape(out)
 	return out, nil
 }
 
@@ -114,7 +114,7 @@ func divInts(x, y int64) int64 {
 	return x / y
 }
 
-func arithmetic(f func(x, y float32) float32, d func(x, y float64) float64, i func(x, y int64) int64) opBuilder {
+func arithmeticOp(f func(x, y float32) float32, d func(x, y float64) float64, i func(x, y int64) int64) opBuilder {
 	return opWithoutAttrs(2, func(m *runContext, in []*tensor) (*tensor, error) {
 		a, b := in[0], in[1]
 		to, err := broadcastShape(m, a.shape, b.shape)
@@ -124,13 +124,13 @@ func arithmetic(f func(x, y float32) float32, d func(x, y float64) float64, i fu
 		out := &tensor{kind: a.kind, shape: to}
 		switch {
 		case a.kind != b.kind || a.kind == texts || a.kind == bools:
-			return nil, mismatch(a, b)
+			return nil, tensorMismatchError(a, b)
 		case a.kind == float:
 			out.f = broadcastBinary(a.f, b.f, a.shape, b.shape, to, f)
 		case a.kind == double:
 			out.d = broadcastBinary(a.d, b.d, a.shape, b.shape, to, d)
 		case i == nil:
-			return nil, mismatch(a, b)
+			return nil, tensorMismatchError(a, b)
 		default:
 			out.i = broadcastBinary(a.i, b.i, a.shape, b.shape, to, i)
 		}
@@ -157,11 +157,11 @@ func variadicOp(two opBuilder) func(n *node, version int64) (op, error) {
 }
 
 func power(m *runContext, in []*tensor) (*tensor, error) {
-	x, err := in[0].as(double)
+	x, err := in[0].convertTo(double)
 	if err != nil {
 		return nil, err
 	}
-	y, err := in[1].as(double)
+	y, err := in[1].convertTo(double)
 	if err != nil {
 		return nil, err
 	}
@@ -169,7 +169,7 @@ func power(m *runContext, in []*tensor) (*tensor, error) {
 	if err != nil {
 		return nil, err
 	}
-	return (&tensor{kind: double, shape: to, d: broadcastBinary(x.d, y.d, x.shape, y.shape, to, pow)}).as(in[0].kind)
+	return (&tensor{kind: double, shape: to, d: broadcastBinary(x.d, y.d, x.shape, y.shape, to, pow)}).convertTo(in[0].kind)
 }
 
 // makeMod builds the Mod op. The remainder has the sign of the dividend if the attribute fmod is set, and otherwise the
@@ -183,7 +183,7 @@ func makeMod(n *node, _ int64) (op, error) {
 		}
 		return r
 	}
-	return arithmetic(func(x, y float32) float32 { return float32(mod(float64(x), float64(y))) }, mod, func(x, y int64) int64 {
+	return arithmeticOp(func(x, y float32) float32 { return float32(mod(float64(x), float64(y))) }, mod, func(x, y int64) int64 {
 		if y == 0 {
 			return math.MinInt64
 		}
@@ -217,11 +217,11 @@ func compareValues[T float32 | float64 | int64 | string](x, y T) comparisonSet {
 	return 0
 }
 
-func compare(want comparisonSet) opBuilder {
+func comparisonOp(want comparisonSet) opBuilder {
 	return opWithoutAttrs(2, func(m *runContext, in []*tensor) (*tensor, error) {
 		a, b := in[0], in[1]
 		if a.kind != b.kind {
-			return nil, mismatch(a, b)
+			return nil, tensorMismatchError(a, b)
 		}
 		to, err := broadcastShape(m, a.shape, b.shape)
 		if err != nil {
@@ -242,11 +242,11 @@ func compare(want comparisonSet) opBuilder {
 	})
 }
 
-func logic(f func(x, y int64) int64) opBuilder {
+func logicalOp(f func(x, y int64) int64) opBuilder {
 	return opWithoutAttrs(2, func(m *runContext, in []*tensor) (*tensor, error) {
 		a, b := in[0], in[1]
 		if a.kind != bools || b.kind != bools {
-			return nil, mismatch(a, b)
+			return nil, tensorMismatchError(a, b)
 		}
 		to, err := broadcastShape(m, a.shape, b.shape)
 		if err != nil {
@@ -257,13 +257,13 @@ func logic(f func(x, y int64) int64) opBuilder {
 }
 
 func not(_ *runContext, in []*tensor) (*tensor, error) {
-	return intTensor(bools, in[0].shape, mapped(in[0].i, func(x int64) int64 { return 1 - x })), nil
+	return intTensor(bools, in[0].shape, mapSlice(in[0].i, func(x int64) int64 { return 1 - x })), nil
 }
 
 func where(m *runContext, in []*tensor) (*tensor, error) {
 	c, a, b := in[0], in[1], in[2]
 	if a.kind != b.kind || c.kind != bools {
-		return nil, mismatch(a, b)
+		return nil, tensorMismatchError(a, b)
 	}
 	to, err := broadcastShape(m, a.shape, b.shape)
 	if err == nil {
@@ -285,33 +285,33 @@ func where(m *runContext, in []*tensor) (*tensor, error) {
 	return both.gather(to, pa), nil
 }
 
-// unary builds an op that applies f to each element. Integer tensors give integer results.
-func unary(f func(x float64) float64) opBuilder {
+// unaryOp builds an op that applies f to each element. Integer tensors give integer results.
+func unaryOp(f func(x float64) float64) opBuilder {
 	return opWithoutAttrs(1, func(m *runContext, in []*tensor) (*tensor, error) { return mapElements(m, in[0], f) })
 }
 
 func mapElements(m *runContext, x *tensor, f func(x float64) float64) (*tensor, error) {
 	switch x.kind {
 	case float:
-		out := m.floats(len(x.f))
+		out := m.allocFloats(len(x.f))
 		for i, v := range x.f {
 			out[i] = float32(f(float64(v)))
 		}
 		return floatTensor(x.shape, out), nil
 	case double:
-		return &tensor{kind: double, shape: x.shape, d: mapped(x.d, f)}, nil
+		return &tensor{kind: double, shape: x.shape, d: mapSlice(x.d, f)}, nil
 	case int32s, int64s:
-		return intTensor(x.kind, x.shape, mapped(x.i, func(v int64) int64 { return truncateToInt(f(float64(v))) })), nil
+		return intTensor(x.kind, x.shape, mapSlice(x.i, func(v int64) int64 { return truncateToInt(f(float64(v))) })), nil
 	}
 	return nil, fmt.Errorf("it takes numbers, not %v", x.kind)
 }
 
-// activation builds an op that leaves non-negative numbers unchanged and applies f to the others. alpha is the default
+// activationOp builds an op that leaves non-negative numbers unchanged and applies f to the others. alpha is the default
 // of the attribute of the same name.
-func activation(alpha float64, f func(x, alpha float64) float64) opBuilder {
+func activationOp(alpha float64, f func(x, alpha float64) float64) opBuilder {
 	return opBuilder{1, func(n *node, _ int64) (op, error) {
 		a := n.floatAttr("alpha", alpha)
-		return unary(func(x float64) float64 {
+		return unaryOp(func(x float64) float64 {
 			if x >= 0 {
 				return x
 			}
@@ -322,7 +322,7 @@ func activation(alpha float64, f func(x, alpha float64) float64) opBuilder {
 
 func makeSelu(n *node, _ int64) (op, error) {
 	a, g := n.floatAttr("alpha", 1.67326319217681884765625), n.floatAttr("gamma", 1.05070102214813232421875)
-	return unary(func(x float64) float64 {
+	return unaryOp(func(x float64) float64 {
 		if x >= 0 {
 			return g * x
 		}
@@ -332,7 +332,7 @@ func makeSelu(n *node, _ int64) (op, error) {
 
 func makeHardSigmoid(n *node, _ int64) (op, error) {
 	a, b := n.floatAttr("alpha", 0.2), n.floatAttr("beta", 0.5)
-	return unary(func(x float64) float64 { return min(max(float64(a*x)+b, 0), 1) }).make(n, 0)
+	return unaryOp(func(x float64) float64 { return min(max(float64(a*x)+b, 0), 1) }).make(n, 0)
 }
 
 func makeGelu(n *node, _ int64) (op, error) {
@@ -340,14 +340,14 @@ func makeGelu(n *node, _ int64) (op, error) {
 	if n.attrs["approximate"].s == "tanh" {
 		f = func(x float64) float64 { return 0.5 * x * (1 + tanh(0.7978845608028654*(x+float64(0.044715*x*x*x)))) }
 	}
-	return unary(f).make(n, 0)
+	return unaryOp(f).make(n, 0)
 }
 
 func relu(m *runContext, in []*tensor) (*tensor, error) {
 	if in[0].kind != float {
 		return mapElements(m, in[0], func(x float64) float64 { return max(x, 0) })
 	}
-	out := m.floats(len(in[0].f))
+	out := m.allocFloats(len(in[0].f))
 	kernel.Best().ReLU(out, in[0].f)
 	return floatTensor(in[0].shape, out), nil
 }

@@ -38,8 +38,8 @@ type Graph struct {
 	Metadata    map[string]string
 
 	program  *program
-	ports    []port // the graph's input tensors, with their widths
-	block    int    // number of rows that are computed at a time
+	ports    []graphInputOrOutput // the graph's input tensors, with their widths
+	block    int                  // number of rows that are computed at a time
 	machines sync.Pool
 }
 
@@ -85,7 +85,7 @@ func Read(data []byte) (*Graph, error) {
 	return g, nil
 }
 
-func (g *Graph) addInput(p port, names []string) error {
+func (g *Graph) addInput(p graphInputOrOutput, names []string) error {
 	switch p.kind {
 	case float, double, int32s, int64s, bools, texts:
 	default:
@@ -131,7 +131,7 @@ type Columns interface {
 func (g *Graph) Run(dst []float64, in Columns, n int) error {
 	m, _ := g.machines.Get().(*runContext)
 	if m == nil {
-		m = newMachine()
+		m = newRunContext()
 	}
 	defer g.machines.Put(m)
 	for from := 0; from < n; from += g.block {
@@ -183,7 +183,7 @@ func (g *Graph) run(m *runContext, in Columns, from, rows int) (*tensor, error) 
 func (t *tensor) allocate(m *runContext, n int) {
 	switch t.kind {
 	case float:
-		t.f = m.floats(n)
+		t.f = m.allocFloats(n)
 	case double:
 		t.d = make([]float64, n)
 	case texts:
@@ -229,7 +229,7 @@ type trialRows struct {
 	only         int // index of the only row to provide, or -1 for all rows
 }
 
-func (t trialRows) cells(i int, f func(r int)) {
+func (t trialRows) forEachProvidedRow(i int, f func(r int)) {
 	for r := range t.rows {
 		if t.only < 0 || t.only == r {
 			f(i + r)
@@ -238,12 +238,12 @@ func (t trialRows) cells(i int, f func(r int)) {
 }
 
 func (t trialRows) Numbers(i int) (out []float64) {
-	t.cells(i, func(k int) { out = append(out, []float64{0, 1, 2.5, -1, math.NaN(), 40}[k%6]) })
+	t.forEachProvidedRow(i, func(k int) { out = append(out, []float64{0, 1, 2.5, -1, math.NaN(), 40}[k%6]) })
 	return out
 }
 
 func (t trialRows) Texts(i int) (out []string) {
-	t.cells(i, func(k int) { out = append(out, []string{"", "a", "b", "1"}[k%4]) })
+	t.forEachProvidedRow(i, func(k int) { out = append(out, []string{"", "a", "b", "1"}[k%4]) })
 	return out
 }
 
@@ -251,7 +251,7 @@ func (t trialRows) Texts(i int) (out []string) {
 // of outputs and the number of rows per run.
 func (g *Graph) checkWithTrialRows() error {
 	const rows = 3
-	m := newMachine()
+	m := newRunContext()
 	all, err := g.run(m, trialRows{len(g.Inputs), rows, -1}, 0, rows)
 	if err != nil {
 		return err
@@ -262,7 +262,7 @@ func (g *Graph) checkWithTrialRows() error {
 	g.Outputs = all.len() / rows
 	g.block = max(1, min(512, (1<<20)/(1+(rows*rowBudget-m.left)/rows)))
 	for r := range rows {
-		one, err := g.run(newMachine(), trialRows{len(g.Inputs), rows, r}, 0, 1)
+		one, err := g.run(newRunContext(), trialRows{len(g.Inputs), rows, r}, 0, 1)
 		if err != nil {
 			return fmt.Errorf("for one row: %w", err)
 		}
@@ -305,7 +305,7 @@ func (g *Graph) findClasses(m *model) {
 			}
 			labelled = labelled || maker.op == "ZipMap" // ZipMap outputs a map from class to probability
 			if maker.op == "ZipMap" {
-				if names := formatElements(labelsOf(maker, "classlabels_int64s")); len(names) == g.Outputs {
+				if names := formatElements(classLabelsOf(maker, "classlabels_int64s")); len(names) == g.Outputs {
 					g.Classes = names
 				}
 				maker = sourceNode(makers, maker.in[0])
@@ -357,9 +357,9 @@ func classesOf(makers map[string]*node, fixed map[string]*tensor, label string, 
 	case "LabelEncoder":
 		return of(n.labelEncoderAttr("value"))
 	case "TreeEnsembleClassifier":
-		return of(labelsOf(n, "classlabels_int64s"))
+		return of(classLabelsOf(n, "classlabels_int64s"))
 	case "LinearClassifier":
-		return of(labelsOf(n, "classlabels_ints"))
+		return of(classLabelsOf(n, "classlabels_ints"))
 	}
 	return nil
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// linear implements the ops LinearClassifier and LinearRegressor: a dense layer whose outputs may be class scores.
-type linear struct {
-	layer
+// linearModelOp implements the ops LinearClassifier and LinearRegressor: a dense layer whose outputs may be class scores.
+type linearModelOp struct {
+	fusedDenseLayer
 	labels *tensor
 	both   bool // true if a single score determines both classes of a binary classifier
 	post   func([]float64)
@@ -17,10 +17,10 @@ type linear struct {
 
 func makeLinear(n *node, _ int64) (op, error) {
 	weights, bias := n.attrs["coefficients"].floats, n.attrs["intercepts"].floats
-	l := &linear{}
+	l := &linearModelOp{}
 	outputs := max(1, int(n.attrs["targets"].i))
 	if n.op == "LinearClassifier" {
-		l.labels = labelsOf(n, "classlabels_ints")
+		l.labels = classLabelsOf(n, "classlabels_ints")
 		outputs = max(1, len(bias))
 		if len(bias) == 0 && l.labels.len() > 2 {
 			outputs = l.labels.len()
@@ -38,21 +38,21 @@ func makeLinear(n *node, _ int64) (op, error) {
 		l.bias = bias
 	}
 	l.weights.Reset(kernel.Best(), kernel.Float32, l.out, l.in)
-	l.weights.PackT(weights)
+	l.weights.PackTransposed(weights)
 	var err error
 	l.post, err = postTransform(n)
 	return l.run, err
 }
 
-func (l *linear) run(m *runContext, in []*tensor) ([]*tensor, error) {
-	x, err := in[0].as(float)
+func (l *linearModelOp) run(m *runContext, in []*tensor) ([]*tensor, error) {
+	x, err := in[0].convertTo(float)
 	if err != nil {
 		return nil, err
 	}
 	if len(x.shape) == 1 {
 		x = x.reshaped([]int{1, len(x.f)})
 	}
-	scores, err := l.layer.run(m, []*tensor{x})
+	scores, err := l.fusedDenseLayer.run(m, []*tensor{x})
 	if err != nil {
 		return nil, err
 	}
@@ -60,10 +60,10 @@ func (l *linear) run(m *runContext, in []*tensor) ([]*tensor, error) {
 		return scores, nil
 	}
 	_, rows := scores[0].widthAndRows()
-	s := mapped(scores[0].f, func(v float32) float64 { return float64(v) })
+	s := mapSlice(scores[0].f, func(v float32) float64 { return float64(v) })
 	outputs := l.out
 	if l.both {
-		s, outputs = bothClasses(s, false), 2
+		s, outputs = expandToBothClasses(s, false), 2
 	}
 	return modelOutputs(m, s, rows, outputs, l.post, l.labels), nil
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // matMul computes a·b, where b is a matrix or a vector. Products with constant weights are computed as layers instead
-// (fuse.go).
+// (fuse_layers.go).
 func matMul(m *runContext, in []*tensor) (*tensor, error) {
 	a, b := in[0], in[1]
 	if len(b.shape) == 1 {
@@ -18,15 +18,15 @@ func matMul(m *runContext, in []*tensor) (*tensor, error) {
 	}
 	width, rows := a.widthAndRows()
 	if a.kind != b.kind || a.kind != float && a.kind != double || len(a.shape) < 2 || len(b.shape) != 2 || width != b.shape[0] {
-		return nil, mismatch(a, b)
+		return nil, tensorMismatchError(a, b)
 	}
 	columns := b.shape[1]
 	m.chargeBudget(rows * columns / 100 * width)
 	shape := append(slices.Clone(a.shape[:len(a.shape)-1]), columns)
 	if a.kind == float {
-		out := m.floats(rows * columns)
+		out := m.allocFloats(rows * columns)
 		clear(out)
-		m.gemm.NN(out, a.f, b.f, rows, columns, width)
+		m.gemm.AddProduct(out, a.f, b.f, rows, columns, width)
 		return floatTensor(shape, out), nil
 	}
 	m.chargeBudget(rows * columns)
@@ -54,11 +54,11 @@ func gemmOf(n *node) gemm {
 
 func makeGemm(n *node, _ int64) (op, error) {
 	g := gemmOf(n)
-	plus, _ := arithmetic(add[float32], add[float64], nil).make(nil, 0)
+	plus, _ := arithmeticOp(add[float32], add[float64], nil).make(nil, 0)
 	return singleOutputOp(func(m *runContext, in []*tensor) (_ *tensor, err error) {
 		a, b := in[0], in[1]
 		if len(a.shape) != 2 || len(b.shape) != 2 {
-			return nil, mismatch(a, b)
+			return nil, tensorMismatchError(a, b)
 		}
 		if g.transposeA {
 			if a, err = transpose(m, a, nil); err != nil {

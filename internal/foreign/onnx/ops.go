@@ -21,30 +21,30 @@ func opWithoutAttrs(least int, f func(m *runContext, in []*tensor) (*tensor, err
 
 func identityOp(_ *runContext, in []*tensor) (*tensor, error) { return in[0], nil }
 
-// opsOf returns the supported ops, by domain and name.
-func opsOf() map[string]map[string]opBuilder {
+// supportedOps returns the supported ops, by domain and name.
+func supportedOps() map[string]map[string]opBuilder {
 	return map[string]map[string]opBuilder{
 		"": {
-			"Identity": opWithoutAttrs(1, identityOp), "Dropout": opWithoutAttrs(1, identityOp), "Constant": {0, makeConstant}, "ConstantOfShape": {1, makeFilled},
-			"Cast": {1, makeCast}, "CastLike": opWithoutAttrs(2, func(m *runContext, in []*tensor) (*tensor, error) { return in[0].as(in[1].kind) }),
+			"Identity": opWithoutAttrs(1, identityOp), "Dropout": opWithoutAttrs(1, identityOp), "Constant": {0, makeConstant}, "ConstantOfShape": {1, makeConstantOfShape},
+			"Cast": {1, makeCast}, "CastLike": opWithoutAttrs(2, func(m *runContext, in []*tensor) (*tensor, error) { return in[0].convertTo(in[1].kind) }),
 
 			"Concat": {1, makeConcat}, "Expand": opWithoutAttrs(2, expand), "Flatten": {1, makeFlatten}, "Gather": {2, makeGather}, "Reshape": opWithoutAttrs(2, reshape), "Shape": {1, makeShape},
 			"Slice": {1, makeSlice}, "Split": {1, makeSplit}, "Squeeze": {1, makeSqueeze}, "Transpose": {1, makeTranspose}, "Unsqueeze": {1, makeUnsqueeze},
 
-			"Add": arithmetic(add[float32], add[float64], add[int64]), "Sub": arithmetic(sub[float32], sub[float64], sub[int64]),
-			"Mul": arithmetic(mul[float32], mul[float64], mul[int64]), "Div": arithmetic(div[float32], div[float64], divInts),
-			"Max": {1, variadicOp(arithmetic(larger[float32], larger[float64], larger[int64]))}, "Min": {1, variadicOp(arithmetic(smaller[float32], smaller[float64], smaller[int64]))},
-			"Sum": {1, variadicOp(arithmetic(add[float32], add[float64], add[int64]))}, "Pow": opWithoutAttrs(2, power), "Mod": {2, makeMod}, "PRelu": arithmetic(leakyReLU[float32], leakyReLU[float64], nil),
-			"Less": compare(less), "LessOrEqual": compare(less | equal), "Greater": compare(greater), "GreaterOrEqual": compare(greater | equal), "Equal": compare(equal),
-			"And": logic(func(x, y int64) int64 { return x & y }), "Or": logic(func(x, y int64) int64 { return x | y }), "Xor": logic(func(x, y int64) int64 { return x ^ y }),
+			"Add": arithmeticOp(add[float32], add[float64], add[int64]), "Sub": arithmeticOp(sub[float32], sub[float64], sub[int64]),
+			"Mul": arithmeticOp(mul[float32], mul[float64], mul[int64]), "Div": arithmeticOp(div[float32], div[float64], divInts),
+			"Max": {1, variadicOp(arithmeticOp(larger[float32], larger[float64], larger[int64]))}, "Min": {1, variadicOp(arithmeticOp(smaller[float32], smaller[float64], smaller[int64]))},
+			"Sum": {1, variadicOp(arithmeticOp(add[float32], add[float64], add[int64]))}, "Pow": opWithoutAttrs(2, power), "Mod": {2, makeMod}, "PRelu": arithmeticOp(leakyReLU[float32], leakyReLU[float64], nil),
+			"Less": comparisonOp(less), "LessOrEqual": comparisonOp(less | equal), "Greater": comparisonOp(greater), "GreaterOrEqual": comparisonOp(greater | equal), "Equal": comparisonOp(equal),
+			"And": logicalOp(func(x, y int64) int64 { return x & y }), "Or": logicalOp(func(x, y int64) int64 { return x | y }), "Xor": logicalOp(func(x, y int64) int64 { return x ^ y }),
 			"Not": opWithoutAttrs(1, not), "Where": opWithoutAttrs(3, where), "IsNaN": opWithoutAttrs(1, isNaN), "IsInf": {1, makeIsInf}, "Clip": {1, makeClip},
 
-			"Abs": unary(math.Abs), "Ceil": unary(math.Ceil), "Erf": unary(erf), "Exp": unary(kernel.Exp), "Floor": unary(math.Floor), "Log": unary(kernel.Log), "Neg": unary(func(x float64) float64 { return -x }),
-			"Reciprocal": unary(func(x float64) float64 { return 1 / x }), "Round": unary(math.RoundToEven), "Sigmoid": unary(sigmoid), "Sign": unary(sign), "Softplus": unary(softplus),
-			"Softsign": unary(func(x float64) float64 { return x / (1 + math.Abs(x)) }), "Sqrt": unary(math.Sqrt), "Tanh": unary(tanh),
-			"HardSwish": unary(func(x float64) float64 { return x * min(max(x/6+0.5, 0), 1) }), "Mish": unary(func(x float64) float64 { return x * tanh(softplus(x)) }),
-			"Relu": opWithoutAttrs(1, relu), "Gelu": {1, makeGelu}, "Elu": activation(1, func(x, a float64) float64 { return a * (kernel.Exp(x) - 1) }),
-			"Celu": activation(1, func(x, a float64) float64 { return a * (kernel.Exp(x/a) - 1) }), "LeakyRelu": activation(0.01, func(x, a float64) float64 { return a * x }),
+			"Abs": unaryOp(math.Abs), "Ceil": unaryOp(math.Ceil), "Erf": unaryOp(erf), "Exp": unaryOp(kernel.Exp), "Floor": unaryOp(math.Floor), "Log": unaryOp(kernel.Log), "Neg": unaryOp(func(x float64) float64 { return -x }),
+			"Reciprocal": unaryOp(func(x float64) float64 { return 1 / x }), "Round": unaryOp(math.RoundToEven), "Sigmoid": unaryOp(sigmoid), "Sign": unaryOp(sign), "Softplus": unaryOp(softplus),
+			"Softsign": unaryOp(func(x float64) float64 { return x / (1 + math.Abs(x)) }), "Sqrt": unaryOp(math.Sqrt), "Tanh": unaryOp(tanh),
+			"HardSwish": unaryOp(func(x float64) float64 { return x * min(max(x/6+0.5, 0), 1) }), "Mish": unaryOp(func(x float64) float64 { return x * tanh(softplus(x)) }),
+			"Relu": opWithoutAttrs(1, relu), "Gelu": {1, makeGelu}, "Elu": activationOp(1, func(x, a float64) float64 { return a * (kernel.Exp(x) - 1) }),
+			"Celu": activationOp(1, func(x, a float64) float64 { return a * (kernel.Exp(x/a) - 1) }), "LeakyRelu": activationOp(0.01, func(x, a float64) float64 { return a * x }),
 			"Selu": {1, makeSelu}, "HardSigmoid": {1, makeHardSigmoid},
 
 			"MatMul": opWithoutAttrs(2, matMul), "Gemm": {2, makeGemm}, "Softmax": {1, makeSoftmax(false)}, "LogSoftmax": {1, makeSoftmax(true)}, "ArgMax": {1, makeArgMax(1)}, "ArgMin": {1, makeArgMax(-1)},
@@ -53,7 +53,7 @@ func opsOf() map[string]map[string]opBuilder {
 			"BatchNormalization": {5, makeBatchNorm}, "LayerNormalization": {2, makeLayerNorm}, "LpNormalization": {1, makeLpNorm},
 		},
 		mlDomain: {
-			"TreeEnsembleClassifier": {1, makeTrees}, "TreeEnsembleRegressor": {1, makeTrees}, "LinearClassifier": {1, makeLinear}, "LinearRegressor": {1, makeLinear},
+			"TreeEnsembleClassifier": {1, makeTreeEnsemble}, "TreeEnsembleRegressor": {1, makeTreeEnsemble}, "LinearClassifier": {1, makeLinear}, "LinearRegressor": {1, makeLinear},
 			"Scaler": {1, makeScaler}, "Normalizer": {1, makeNormalizer}, "Imputer": {1, makeImputer}, "Binarizer": {1, makeBinarizer}, "OneHotEncoder": {1, makeOneHot},
 			"LabelEncoder": {1, makeLabelEncoder}, "ArrayFeatureExtractor": opWithoutAttrs(2, arrayFeatureExtractor), "FeatureVectorizer": opWithoutAttrs(1, featureVectorizer), "ZipMap": opWithoutAttrs(1, identityOp),
 		},
@@ -86,7 +86,7 @@ func makeConstant(n *node, _ int64) (op, error) {
 	return singleOutputOp(func(*runContext, []*tensor) (*tensor, error) { return t, nil }), nil
 }
 
-func makeFilled(n *node, _ int64) (op, error) {
+func makeConstantOfShape(n *node, _ int64) (op, error) {
 	v := n.attrs["value"].t
 	if v == nil {
 		v = floatTensor([]int{1}, []float32{0})
@@ -96,13 +96,13 @@ func makeFilled(n *node, _ int64) (op, error) {
 	}
 	return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 		to := ints(in[0])
-		m.spendShape(to)
+		m.chargeBudgetForShape(to)
 		return v.gather(to, make([]int, elementCount(to))), nil
 	}), nil
 }
 
-// spendShape calls spend for a tensor whose shape comes from the file, guarding against overflow.
-func (m *runContext) spendShape(shape []int) {
+// chargeBudgetForShape calls spend for a tensor whose shape comes from the file, guarding against overflow.
+func (m *runContext) chargeBudgetForShape(shape []int) {
 	n := 1
 	for _, d := range shape {
 		if d < 0 || d > 0 && n > m.left/d {
@@ -117,13 +117,13 @@ func makeCast(n *node, _ int64) (op, error) {
 	to := elementType(n.attrs["to"].i)
 	switch to {
 	case float, double, int32s, int64s, bools, texts:
-		return singleOutputOp(func(_ *runContext, in []*tensor) (*tensor, error) { return in[0].as(to) }), nil
+		return singleOutputOp(func(_ *runContext, in []*tensor) (*tensor, error) { return in[0].convertTo(to) }), nil
 	}
 	return nil, fmt.Errorf("to %v", to)
 }
 
-// mismatch returns the error for two tensors whose types or shapes are incompatible.
-func mismatch(a, b *tensor) error {
+// tensorMismatchError returns the error for two tensors whose types or shapes are incompatible.
+func tensorMismatchError(a, b *tensor) error {
 	return fmt.Errorf("%v %v and %v %v are incompatible", a.kind, a.shape, b.kind, b.shape)
 }
 

@@ -15,7 +15,7 @@ func makeScaler(n *node, _ int64) (op, error) {
 		return nil, fmt.Errorf("%d offsets and %d scales", len(offset), len(scale))
 	}
 	return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
-		x, err := in[0].as(float)
+		x, err := in[0].convertTo(float)
 		if err != nil {
 			return nil, err
 		}
@@ -23,7 +23,7 @@ func makeScaler(n *node, _ int64) (op, error) {
 		if width != len(offset) && len(offset) != 1 {
 			return nil, fmt.Errorf("the input has %d columns, but it scales %d", width, len(offset))
 		}
-		out := m.floats(len(x.f))
+		out := m.allocFloats(len(x.f))
 		for r := range rows {
 			for k, v := range x.f[r*width : (r+1)*width] {
 				by := k % len(offset)
@@ -43,28 +43,28 @@ func makeNormalizer(n *node, _ int64) (op, error) {
 func makeImputer(n *node, _ int64) (op, error) {
 	by, gap := n.attrs["imputed_value_floats"].floats, n.attrs["replaced_value_float"].f
 	if len(by) == 0 {
-		by = mapped(n.attrs["imputed_value_int64s"].ints, func(v int64) float32 { return float32(v) })
+		by = mapSlice(n.attrs["imputed_value_int64s"].ints, func(v int64) float32 { return float32(v) })
 		gap = float32(n.attrs["replaced_value_int64"].i)
 	}
 	if len(by) == 0 {
 		return nil, errors.New("it has no imputed values")
 	}
 	return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
-		x, err := in[0].as(float)
+		x, err := in[0].convertTo(float)
 		if err != nil {
 			return nil, err
 		}
 		if width, _ := x.widthAndRows(); len(by) != 1 && width != len(by) {
 			return nil, fmt.Errorf("the input has %d columns, but it imputes %d", width, len(by))
 		}
-		out := m.floats(len(x.f))
+		out := m.allocFloats(len(x.f))
 		for i, v := range x.f {
 			out[i] = v
 			if v == gap || gap != gap && v != v {
 				out[i] = by[i%len(by)]
 			}
 		}
-		return floatTensor(x.shape, out).as(in[0].kind)
+		return floatTensor(x.shape, out).convertTo(in[0].kind)
 	}), nil
 }
 
@@ -89,7 +89,7 @@ func makeOneHot(n *node, _ int64) (op, error) {
 	strict := n.intAttr("zeros", 1) == 0
 	return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 		x := in[0]
-		out := m.floats(x.len() * width)
+		out := m.allocFloats(x.len() * width)
 		clear(out)
 		find := func(i int) (int, bool) { k, ok := names[x.s[i]]; return k, ok }
 		at := x.floatReader()
@@ -140,7 +140,7 @@ func makeLabelEncoder(n *node, _ int64) (op, error) {
 	return singleOutputOp(func(_ *runContext, in []*tensor) (*tensor, error) {
 		x := in[0]
 		if (x.kind == texts) != (keys.kind == texts) {
-			return nil, mismatch(x, keys)
+			return nil, tensorMismatchError(x, keys)
 		}
 		places, at := make([]int, x.len()), x.floatReader()
 		for i := range places {

@@ -20,12 +20,12 @@ type model struct {
 	meta     map[string]string
 	nodes    []node
 	fixed    map[string]*tensor // the graph's initializers (constant tensors), by name
-	inputs   []port
-	outputs  []port
+	inputs   []graphInputOrOutput
+	outputs  []graphInputOrOutput
 }
 
-// port is an input or an output of the graph.
-type port struct {
+// graphInputOrOutput is an input or an output of the graph.
+type graphInputOrOutput struct {
 	name  string
 	kind  elementType // element type; 0 if the port is not a tensor
 	shape []int64
@@ -84,7 +84,7 @@ func readModel(b []byte) (*model, error) {
 				}
 				return nil
 			})
-			m.opsets[plainDomain(domain)] = version
+			m.opsets[normalizeDomain(domain)] = version
 			return err
 		case 14:
 			var pair [3]string
@@ -107,7 +107,7 @@ func readModel(b []byte) (*model, error) {
 	return m, err
 }
 
-func plainDomain(domain string) string {
+func normalizeDomain(domain string) string {
 	if domain == "ai.onnx" {
 		return ""
 	}
@@ -128,11 +128,11 @@ func (m *model) readGraph(b []byte) error {
 		case 15:
 			return errors.New("it has sparse initializers, which are not supported")
 		case 11:
-			p, err := readPort(f.Bytes)
+			p, err := readGraphInputOrOutput(f.Bytes)
 			m.inputs = append(m.inputs, p)
 			return err
 		case 12:
-			p, err := readPort(f.Bytes)
+			p, err := readGraphInputOrOutput(f.Bytes)
 			m.outputs = append(m.outputs, p)
 			return err
 		}
@@ -151,7 +151,7 @@ func readNode(b []byte) (node, error) {
 		case 4:
 			n.op = string(f.Bytes)
 		case 7:
-			n.domain = plainDomain(string(f.Bytes))
+			n.domain = normalizeDomain(string(f.Bytes))
 		case 5:
 			return n.readAttr(f.Bytes)
 		}
@@ -271,7 +271,7 @@ func readTensor(b []byte) (name string, t *tensor, err error) {
 		t.shape = append(t.shape, int(d))
 	}
 	if isRaw {
-		err = t.unpack(raw, int(count))
+		err = t.decodeRawData(raw, int(count))
 	}
 	if err == nil && t.len() != int(count) {
 		err = fmt.Errorf("%d values", t.len())
@@ -282,8 +282,8 @@ func readTensor(b []byte) (name string, t *tensor, err error) {
 	return name, t, nil
 }
 
-// unpack decodes count little-endian values from raw.
-func (t *tensor) unpack(raw []byte, count int) error {
+// decodeRawData decodes count little-endian values from raw.
+func (t *tensor) decodeRawData(raw []byte, count int) error {
 	width := map[elementType]int{float: 4, double: 8, int32s: 4, int64s: 8, bools: 1}[t.kind]
 	if width == 0 || len(raw) != width*count {
 		return fmt.Errorf("%d bytes", len(raw))
@@ -310,8 +310,8 @@ func (t *tensor) unpack(raw []byte, count int) error {
 	return nil
 }
 
-func readPort(b []byte) (port, error) {
-	var p port
+func readGraphInputOrOutput(b []byte) (graphInputOrOutput, error) {
+	var p graphInputOrOutput
 	err := forEachField(b, func(f field) error {
 		if f.Number == 1 {
 			p.name = string(f.Bytes)
@@ -330,7 +330,7 @@ func readPort(b []byte) (port, error) {
 }
 
 // readType reads one field of a tensor type: the element type or the shape. A dimension of -1 means any size.
-func (p *port) readType(f field) error {
+func (p *graphInputOrOutput) readType(f field) error {
 	if f.Number == 1 {
 		p.kind = elementType(f.Bits)
 	}

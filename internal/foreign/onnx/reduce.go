@@ -60,7 +60,7 @@ func (r reduction) apply(m *runContext, x *tensor, axes []int64, keep bool) (*te
 		gone[i] = len(axes) == 0
 	}
 	for _, a := range axes {
-		k, err := axisOf(a, len(x.shape))
+		k, err := resolveAxis(a, len(x.shape))
 		if err != nil {
 			return nil, err
 		}
@@ -90,7 +90,7 @@ func (r reduction) apply(m *runContext, x *tensor, axes []int64, keep bool) (*te
 			out[i] = r.end(out[i], count)
 		}
 	}
-	return (&tensor{kind: double, shape: shape, d: out}).as(x.kind)
+	return (&tensor{kind: double, shape: shape, d: out}).convertTo(x.kind)
 }
 
 // makeArgMax builds the ArgMax op, which returns the index of each row's largest element, by default the first of equal
@@ -101,7 +101,7 @@ func makeArgMax(sign float64) func(n *node, _ int64) (op, error) {
 		return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 			x := in[0]
 			width, rows := x.widthAndRows()
-			if k, err := axisOf(axis, len(x.shape)); err != nil || k != len(x.shape)-1 || width == 0 {
+			if k, err := resolveAxis(axis, len(x.shape)); err != nil || k != len(x.shape)-1 || width == 0 {
 				return nil, fmt.Errorf("axis %d of shape %v is not supported: only a non-empty last axis is", axis, x.shape)
 			}
 			m.chargeBudget(rows)
@@ -136,10 +136,10 @@ func makeSoftmax(log bool) func(n *node, version int64) (op, error) {
 		return singleOutputOp(func(m *runContext, in []*tensor) (*tensor, error) {
 			x := in[0]
 			width, _ := x.widthAndRows()
-			if k, err := axisOf(axis, len(x.shape)); err != nil || k != len(x.shape)-1 || width == 0 {
+			if k, err := resolveAxis(axis, len(x.shape)); err != nil || k != len(x.shape)-1 || width == 0 {
 				return nil, fmt.Errorf("axis %d of shape %v is not supported: only a non-empty last axis is", axis, x.shape)
 			}
-			f, err := x.as(double)
+			f, err := x.convertTo(double)
 			if err != nil {
 				return nil, err
 			}
@@ -148,7 +148,7 @@ func makeSoftmax(log bool) func(n *node, version int64) (op, error) {
 			for i := 0; i < len(out); i += width {
 				softmax(out[i:i+width], f.d[i:i+width], log)
 			}
-			return (&tensor{kind: double, shape: x.shape, d: out}).as(x.kind)
+			return (&tensor{kind: double, shape: x.shape, d: out}).convertTo(x.kind)
 		}), nil
 	}
 }

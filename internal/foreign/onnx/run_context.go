@@ -20,7 +20,7 @@ type runContext struct {
 	trace func(n *node, in []*tensor) // optional hook that is called before each step
 }
 
-func newMachine() *runContext { return &runContext{gemm: kernel.NewGemm(kernel.Best())} }
+func newRunContext() *runContext { return &runContext{gemm: kernel.NewGemm(kernel.Best())} }
 
 // Budgets for a run, in tensor elements.
 const (
@@ -34,7 +34,7 @@ var errBudget = errors.New("it computes too many values: the limit is a million 
 func (m *runContext) begin(budget int) { m.left, m.used = budget, 0 }
 
 // chargeBudget deducts elements from the run's budget, and panics if that exceeds it. Ops call it before any allocation whose
-// size depends on the file. callOp turns the panic into an error.
+// size depends on the file. callOpRecoveringPanic turns the panic into an error.
 func (m *runContext) chargeBudget(elements int) {
 	if elements < 0 || elements > m.left {
 		panic(errBudget)
@@ -42,8 +42,8 @@ func (m *runContext) chargeBudget(elements int) {
 	m.left -= elements
 }
 
-// floats returns a slice of n elements, which may contain stale values from an earlier run.
-func (m *runContext) floats(n int) []float32 {
+// allocFloats returns a slice of n elements, which may contain stale values from an earlier run.
+func (m *runContext) allocFloats(n int) []float32 {
 	m.chargeBudget(n)
 	if m.space == nil {
 		return make([]float32, n)
@@ -72,8 +72,8 @@ func singleOutputOp(f func(m *runContext, in []*tensor) (*tensor, error)) op {
 	}
 }
 
-// callOp calls f and turns a panic into an error. A damaged file can cause one, for example with an impossible shape.
-func callOp(f op, m *runContext, in []*tensor) (out []*tensor, err error) {
+// callOpRecoveringPanic calls f and turns a panic into an error. A damaged file can cause one, for example with an impossible shape.
+func callOpRecoveringPanic(f op, m *runContext, in []*tensor) (out []*tensor, err error) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:

@@ -78,9 +78,9 @@ func (t *tensor) reshaped(shape []int) *tensor {
 	return &c
 }
 
-// as converts t to another element type. Text that is not a number becomes NaN, and NaN becomes math.MinInt64 as an
+// convertTo converts t to another element type. Text that is not a number becomes NaN, and NaN becomes math.MinInt64 as an
 // integer.
-func (t *tensor) as(k elementType) (*tensor, error) {
+func (t *tensor) convertTo(k elementType) (*tensor, error) {
 	if t.kind == k {
 		return t, nil
 	}
@@ -208,7 +208,7 @@ func gatherElements[T any](from []T, at []int) []T {
 	return out
 }
 
-func mapped[T, R any](in []T, f func(T) R) []R {
+func mapSlice[T, R any](in []T, f func(T) R) []R {
 	out := make([]R, len(in))
 	for i, x := range in {
 		out[i] = f(x)
@@ -216,10 +216,10 @@ func mapped[T, R any](in []T, f func(T) R) []R {
 	return out
 }
 
-func ints(t *tensor) []int { return mapped(t.i, func(x int64) int { return int(x) }) }
+func ints(t *tensor) []int { return mapSlice(t.i, func(x int64) int { return int(x) }) }
 
-// axisOf resolves axis a of a tensor with n dimensions. A negative axis counts from the end.
-func axisOf(a int64, n int) (int, error) {
+// resolveAxis resolves axis a of a tensor with n dimensions. A negative axis counts from the end.
+func resolveAxis(a int64, n int) (int, error) {
 	if a < 0 {
 		a += int64(n)
 	}

@@ -15,15 +15,15 @@ var tests = map[string]forest.SplitTest{
 // floatListAttr returns a float list attribute, or its double-precision replacement NAME_as_tensor from newer opsets.
 func (n *node) floatListAttr(name string) []float64 {
 	if t := n.attrs[name+"_as_tensor"].t; t != nil {
-		if d, err := t.as(double); err == nil {
+		if d, err := t.convertTo(double); err == nil {
 			return d.d
 		}
 	}
-	return mapped(n.attrs[name].floats, func(v float32) float64 { return float64(v) })
+	return mapSlice(n.attrs[name].floats, func(v float32) float64 { return float64(v) })
 }
 
-// ensemble implements the ops TreeEnsembleClassifier and TreeEnsembleRegressor.
-type ensemble struct {
+// treeEnsembleOp implements the ops TreeEnsembleClassifier and TreeEnsembleRegressor.
+type treeEnsembleOp struct {
 	forest *forest.Forest
 	labels *tensor // class labels; nil for a regressor
 	// binary is true if there are two classes and all leaves add their weights to the same class. The field positive is
@@ -33,17 +33,17 @@ type ensemble struct {
 	post             func([]float64) // post-transform of the sums; nil if the sums are the outputs
 }
 
-func makeTrees(n *node, _ int64) (op, error) {
-	e := &ensemble{average: 1}
+func makeTreeEnsemble(n *node, _ int64) (op, error) {
+	e := &treeEnsembleOp{average: 1}
 	t := &forest.Trees{}
-	place, err := treeNodes(n, t)
+	place, err := fillTreeNodes(n, t)
 	if err != nil {
 		return nil, err
 	}
 	outputs, prefix := int(n.attrs["n_targets"].i), "target"
 	if n.op == "TreeEnsembleClassifier" {
 		prefix = "class"
-		e.labels = labelsOf(n, "classlabels_int64s")
+		e.labels = classLabelsOf(n, "classlabels_int64s")
 		outputs = e.labels.len()
 	}
 	if outputs < 1 || outputs > forest.MaxOutputs {
@@ -85,8 +85,8 @@ func makeTrees(n *node, _ int64) (op, error) {
 
 type nodeKey struct{ tree, node int64 }
 
-// treeNodes fills t.Nodes and t.Roots, and returns the index of each node by its tree id and node id.
-func treeNodes(n *node, t *forest.Trees) (map[nodeKey]int32, error) {
+// fillTreeNodes fills t.Nodes and t.Roots, and returns the index of each node by its tree id and node id.
+func fillTreeNodes(n *node, t *forest.Trees) (map[nodeKey]int32, error) {
 	list := func(name string) []int64 { return n.attrs["nodes_"+name].ints }
 	trees, ids, columns, kinds, splits := list("treeids"), list("nodeids"), list("featureids"), n.attrs["nodes_modes"].strings, n.floatListAttr("nodes_values")
 	yes, no, missing := list("truenodeids"), list("falsenodeids"), list("missing_value_tracks_true")
@@ -130,7 +130,7 @@ func treeNodes(n *node, t *forest.Trees) (map[nodeKey]int32, error) {
 }
 
 // fillLeafWeights fills t.Weights. Its boolean result reports whether all weights belong to the same output.
-func (e *ensemble) fillLeafWeights(n *node, prefix string, t *forest.Trees, place map[nodeKey]int32) (only bool, err error) {
+func (e *treeEnsembleOp) fillLeafWeights(n *node, prefix string, t *forest.Trees, place map[nodeKey]int32) (only bool, err error) {
 	trees, nodes, outputs, values := n.attrs[prefix+"_treeids"].ints, n.attrs[prefix+"_nodeids"].ints, n.attrs[prefix+"_ids"].ints, n.floatListAttr(prefix+"_weights")
 	if len(nodes) != len(trees) || len(outputs) != len(trees) || len(values) != len(trees) {
 		return false, errors.New("the lists of its leaves have different lengths")
@@ -158,8 +158,8 @@ func (e *ensemble) fillLeafWeights(n *node, prefix string, t *forest.Trees, plac
 	return only, nil
 }
 
-func (e *ensemble) run(m *runContext, in []*tensor) ([]*tensor, error) {
-	x, err := in[0].as(double)
+func (e *treeEnsembleOp) run(m *runContext, in []*tensor) ([]*tensor, error) {
+	x, err := in[0].convertTo(double)
 	if err != nil {
 		return nil, err
 	}
@@ -178,14 +178,14 @@ func (e *ensemble) run(m *runContext, in []*tensor) ([]*tensor, error) {
 	}
 	if e.binary {
 		outputs = 2
-		sums = bothClasses(sums, e.positive && e.post == nil)
+		sums = expandToBothClasses(sums, e.positive && e.post == nil)
 	}
 	return modelOutputs(m, sums, rows, outputs, e.post, e.labels), nil
 }
 
-// bothClasses expands each value v for the second class into values for both classes: 1-v and v for a probability, or
+// expandToBothClasses expands each value v for the second class into values for both classes: 1-v and v for a probability, or
 // -v and v for a score.
-func bothClasses(s []float64, probability bool) []float64 {
+func expandToBothClasses(s []float64, probability bool) []float64 {
 	out := make([]float64, 2*len(s))
 	for i, v := range s {
 		out[2*i], out[2*i+1] = -v, v
@@ -204,7 +204,7 @@ func modelOutputs(m *runContext, s []float64, rows, outputs int, post func([]flo
 			post(s[i : i+outputs])
 		}
 	}
-	scores := m.floats(len(s))
+	scores := m.allocFloats(len(s))
 	for i, v := range s {
 		scores[i] = float32(v)
 	}
@@ -223,9 +223,9 @@ func modelOutputs(m *runContext, s []float64, rows, outputs int, post func([]flo
 	return []*tensor{labels.gather([]int{rows}, at), out}
 }
 
-// labelsOf returns a classifier's class labels. They come from the attribute classlabels_strings or, if that is empty,
+// classLabelsOf returns a classifier's class labels. They come from the attribute classlabels_strings or, if that is empty,
 // from the integer attribute whose name is the second argument.
-func labelsOf(n *node, numbers string) *tensor {
+func classLabelsOf(n *node, numbers string) *tensor {
 	if s := n.attrs["classlabels_strings"].strings; len(s) > 0 {
 		return &tensor{kind: texts, shape: []int{len(s)}, s: s}
 	}

@@ -6,7 +6,7 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// sha256x8 emits the code of kernel.SHA256. Each 32-bit lane holds one message, and all vector registers are in use.
+// sha256x8 emits the code of kernel.SHA256EightMessages. Each 32-bit lane holds one message, and all vector registers are in use.
 // AVX-512's rotations and ternary logic then do the slow operations of SHA-256 for eight messages at once.
 func sha256x8() {
 	TEXT("sha256x8", NOSPLIT, "func(state *uint32, messages **byte, blocks int, constants *uint32, swap *byte)")

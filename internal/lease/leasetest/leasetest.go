@@ -35,14 +35,14 @@ func Run(t *testing.T, open Open, in func(*testing.T, func(*testing.T))) {
 		name string
 		run  func(*testing.T, Open)
 	}{
-		{"CompareAndSet", compareAndSet},
+		{"CompareAndSet", testCompareAndSet},
 		{"Refusals", testRefusals},
-		{"OneWinner", oneWinner},
-		{"OneUpdater", oneUpdater},
-		{"WatchOrder", watchOrder},
-		{"WatchEnds", watchEnds},
+		{"OneWinner", testOneCreateWins},
+		{"OneUpdater", testOneUpdateWins},
+		{"WatchOrder", testWatchOrder},
+		{"WatchEnds", testWatchEnds},
 		{"Expiry", testExpiry},
-		{"UpdateKeepsAlive", updateKeepsAlive},
+		{"UpdateKeepsAlive", testUpdateKeepsAlive},
 		{"Lasting", testLongerTTL},
 		{"Fencing", testFencing},
 		{"Incarnation", testIncarnation},
@@ -54,31 +54,31 @@ func Run(t *testing.T, open Open, in func(*testing.T, func(*testing.T))) {
 	t.Run("Model", func(t *testing.T) { testAgainstMap(t, open) })
 }
 
-func compareAndSet(t *testing.T, open Open) {
+func testCompareAndSet(t *testing.T, open Open) {
 	ctx, s := testContext(t), open(t, lease.Options{})
 	r1, err := s.Create(ctx, "jobs/a", []byte("1"))
 	must(t, err)
 	_, err = s.Create(ctx, "jobs/a", []byte("x"))
-	wantKind(t, err, tidemill.ErrExists)
+	requireErrorKind(t, err, tidemill.ErrExists)
 	r2, err := s.Update(ctx, "jobs/a", []byte("2"), r1)
 	must(t, err)
 	if r2 <= r1 {
 		t.Fatalf("revision %d after %d", r2, r1)
 	}
 	_, err = s.Update(ctx, "jobs/a", []byte("x"), r1)
-	wantKind(t, err, tidemill.ErrConflict)
+	requireErrorKind(t, err, tidemill.ErrConflict)
 	e, err := s.Get(ctx, "jobs/a")
 	must(t, err)
 	if string(e.Value) != "2" || e.Revision != r2 || e.Key != "jobs/a" || e.Deleted {
 		t.Fatalf("got %+v, want value 2 at revision %d", e, r2)
 	}
-	wantKind(t, s.Delete(ctx, "jobs/a", r1), tidemill.ErrConflict)
+	requireErrorKind(t, s.Delete(ctx, "jobs/a", r1), tidemill.ErrConflict)
 	must(t, s.Delete(ctx, "jobs/a", r2))
 	_, err = s.Get(ctx, "jobs/a")
-	wantKind(t, err, tidemill.ErrNotFound)
-	wantKind(t, s.Delete(ctx, "jobs/a", r2), tidemill.ErrConflict)
+	requireErrorKind(t, err, tidemill.ErrNotFound)
+	requireErrorKind(t, s.Delete(ctx, "jobs/a", r2), tidemill.ErrConflict)
 	_, err = s.Update(ctx, "jobs/a", nil, r2)
-	wantKind(t, err, tidemill.ErrConflict)
+	requireErrorKind(t, err, tidemill.ErrConflict)
 	r3, err := s.Create(ctx, "jobs/a", nil)
 	must(t, err)
 	if r3 <= r2 {
@@ -106,13 +106,13 @@ func testRefusals(t *testing.T, open Open) {
 	ctx, s := testContext(t), open(t, lease.Options{})
 	for _, key := range []string{"", "_x", ".a", "a.", "a..b", "a b", "a*", ">", "ü", string(make([]byte, 257))} {
 		_, err := s.Create(ctx, key, nil)
-		wantKind(t, err, tidemill.ErrInvalid)
+		requireErrorKind(t, err, tidemill.ErrInvalid)
 		_, err = s.Get(ctx, key)
-		wantKind(t, err, tidemill.ErrInvalid)
-		wantKind(t, s.Delete(ctx, key, 1), tidemill.ErrInvalid)
+		requireErrorKind(t, err, tidemill.ErrInvalid)
+		requireErrorKind(t, s.Delete(ctx, key, 1), tidemill.ErrInvalid)
 	}
 	_, err := s.Create(ctx, "big", make([]byte, lease.MaxValue+1))
-	wantKind(t, err, tidemill.ErrInvalid)
+	requireErrorKind(t, err, tidemill.ErrInvalid)
 	big := bytes.Repeat([]byte{7}, 512<<10)
 	_, err = s.Create(ctx, "big", big)
 	must(t, err)
@@ -122,7 +122,7 @@ func testRefusals(t *testing.T, open Open) {
 		t.Fatal("a value of half a MiB came back changed")
 	}
 	_, err = s.Update(ctx, "never", nil, 0)
-	wantKind(t, err, tidemill.ErrConflict)
+	requireErrorKind(t, err, tidemill.ErrConflict)
 }
 
 // runConcurrently runs f in n goroutines at once, and returns the indexes of those that returned nil. The others must return an
@@ -150,7 +150,7 @@ func runConcurrently(t *testing.T, n int, kind error, f func(i int) error) (winn
 	return winners
 }
 
-func oneWinner(t *testing.T, open Open) {
+func testOneCreateWins(t *testing.T, open Open) {
 	ctx, s := testContext(t), open(t, lease.Options{})
 	for round := range 20 {
 		key := fmt.Sprint("lease.", round)
@@ -169,7 +169,7 @@ func oneWinner(t *testing.T, open Open) {
 	}
 }
 
-func oneUpdater(t *testing.T, open Open) {
+func testOneUpdateWins(t *testing.T, open Open) {
 	ctx, s := testContext(t), open(t, lease.Options{})
 	rev, err := s.Create(ctx, "counter", nil)
 	must(t, err)
@@ -186,7 +186,7 @@ func oneUpdater(t *testing.T, open Open) {
 	}
 }
 
-func watchOrder(t *testing.T, open Open) {
+func testWatchOrder(t *testing.T, open Open) {
 	ctx, s := testContext(t), open(t, lease.Options{})
 	a, err := s.Create(ctx, "w/a", []byte("1"))
 	must(t, err)
@@ -219,7 +219,7 @@ func watchOrder(t *testing.T, open Open) {
 	}
 }
 
-func watchEnds(t *testing.T, open Open) {
+func testWatchEnds(t *testing.T, open Open) {
 	s := open(t, lease.Options{})
 	ctx, cancel := context.WithCancel(testContext(t))
 	_, err := s.Create(ctx, "k", nil)
@@ -256,9 +256,9 @@ func testExpiry(t *testing.T, open Open) {
 		t.Fatalf("then came %+v, want the expiry", e)
 	}
 	_, err = s.Get(ctx, "session")
-	wantKind(t, err, tidemill.ErrNotFound)
+	requireErrorKind(t, err, tidemill.ErrNotFound)
 	_, err = s.Update(ctx, "session", nil, rev)
-	wantKind(t, err, tidemill.ErrConflict)
+	requireErrorKind(t, err, tidemill.ErrConflict)
 	again, err := s.Create(ctx, "session", nil)
 	must(t, err)
 	if again <= rev {
@@ -266,9 +266,9 @@ func testExpiry(t *testing.T, open Open) {
 	}
 }
 
-// updateKeepsAlive checks that an entry that is updated regularly outlives its TTL, and still expires when the updates
+// testUpdateKeepsAlive checks that an entry that is updated regularly outlives its TTL, and still expires when the updates
 // stop. The expiry of a second entry, which is never updated, shows that the TTL has passed.
-func updateKeepsAlive(t *testing.T, open Open) {
+func testUpdateKeepsAlive(t *testing.T, open Open) {
 	ctx, s := testContext(t), open(t, lease.Options{TTL: 2 * TTL})
 	w, err := s.Watch(ctx, "")
 	must(t, err)
@@ -292,7 +292,7 @@ func updateKeepsAlive(t *testing.T, open Open) {
 	for e := Next(t, w); e.Key != "kept" || !e.Deleted; e = Next(t, w) {
 	}
 	_, err = s.Update(ctx, "kept", nil, rev)
-	wantKind(t, err, tidemill.ErrConflict)
+	requireErrorKind(t, err, tidemill.ErrConflict)
 }
 
 // testLongerTTL checks that entries written with a longer TTL outlive the store's other entries, and can be read and watched
@@ -334,8 +334,8 @@ func testFencing(t *testing.T, open Open) {
 	young, err := s.Create(ctx, "owner", []byte("young"))
 	must(t, err)
 	_, err = s.Update(ctx, "owner", []byte("old"), old)
-	wantKind(t, err, tidemill.ErrConflict)
-	wantKind(t, s.Delete(ctx, "owner", old), tidemill.ErrConflict)
+	requireErrorKind(t, err, tidemill.ErrConflict)
+	requireErrorKind(t, s.Delete(ctx, "owner", old), tidemill.ErrConflict)
 	e, err := s.Get(ctx, "owner")
 	must(t, err)
 	if e.Revision != young || young <= old {
@@ -398,7 +398,7 @@ func testAgainstMap(t *testing.T, open Open) {
 				k, v := key(), value()
 				rev, err := s.Create(ctx, k, v)
 				if _, ok := want[k]; ok {
-					wantKind(t, err, tidemill.ErrExists)
+					requireErrorKind(t, err, tidemill.ErrExists)
 					return
 				}
 				must(t, err)
@@ -409,7 +409,7 @@ func testAgainstMap(t *testing.T, open Open) {
 				at := expect(k)
 				rev, err := s.Update(ctx, k, v, at)
 				if e, ok := want[k]; !ok || e.Revision != at {
-					wantKind(t, err, tidemill.ErrConflict)
+					requireErrorKind(t, err, tidemill.ErrConflict)
 					return
 				}
 				must(t, err)
@@ -420,7 +420,7 @@ func testAgainstMap(t *testing.T, open Open) {
 				at := expect(k)
 				err := s.Delete(ctx, k, at)
 				if e, ok := want[k]; !ok || e.Revision != at {
-					wantKind(t, err, tidemill.ErrConflict)
+					requireErrorKind(t, err, tidemill.ErrConflict)
 					return
 				}
 				must(t, err)
@@ -431,7 +431,7 @@ func testAgainstMap(t *testing.T, open Open) {
 				got, err := s.Get(ctx, k)
 				e, ok := want[k]
 				if !ok {
-					wantKind(t, err, tidemill.ErrNotFound)
+					requireErrorKind(t, err, tidemill.ErrNotFound)
 					return
 				}
 				must(t, err)
@@ -508,7 +508,7 @@ func must(t fataler, err error) {
 	}
 }
 
-func wantKind(t fataler, err, kind error) {
+func requireErrorKind(t fataler, err, kind error) {
 	t.Helper()
 	if !errors.Is(err, kind) {
 		t.Fatalf("got error %v, want %v", err, kind)

@@ -17,7 +17,7 @@ import (
 func (s *Store) ensureBucket(ctx context.Context) error {
 	for warned := false; ; {
 		actx, cancel := context.WithTimeout(ctx, attemptTimeout)
-		err := s.ensureOnce(actx)
+		err := s.tryEnsureBucket(actx)
 		cancel()
 		var api *jetstream.APIError
 		// In a cluster, a stream that another node is creating already has its name taken, but is not yet found by a
@@ -36,11 +36,11 @@ func (s *Store) ensureBucket(ctx context.Context) error {
 	}
 }
 
-func (s *Store) ensureOnce(ctx context.Context) error {
+func (s *Store) tryEnsureBucket(ctx context.Context) error {
 	stream, err := s.js.Stream(ctx, s.streamName())
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		err = bucket.CreateWithFallback(ctx, s.nc, s.opts.Replicas, s.opts.Memory, s.opts.Logger, func(replicas int, maxBytes int64) error {
-			cfg := s.config()
+			cfg := s.streamConfig()
 			cfg.Replicas = replicas
 			if maxBytes > 0 {
 				cfg.MaxBytes = maxBytes
@@ -56,15 +56,15 @@ func (s *Store) ensureOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.checkConfig(stream.CachedInfo().Config); err != nil {
+	if err := s.checkStreamConfig(stream.CachedInfo().Config); err != nil {
 		return err
 	}
 	return bucket.RaiseReplicas(ctx, s.js, stream, s.opts.Replicas)
 }
 
-// checkConfig verifies that an existing stream has the settings on which the store's guarantees depend.
-func (s *Store) checkConfig(cfg jetstream.StreamConfig) error {
-	want := s.config()
+// checkStreamConfig verifies that an existing stream has the settings on which the store's guarantees depend.
+func (s *Store) checkStreamConfig(cfg jetstream.StreamConfig) error {
+	want := s.streamConfig()
 	other := ""
 	switch {
 	case cfg.Storage != want.Storage:
@@ -86,9 +86,9 @@ func (s *Store) checkConfig(cfg jetstream.StreamConfig) error {
 
 func (s *Store) streamName() string { return "KV_" + s.bucket }
 
-// config returns the stream configuration of a standard key-value bucket, so that any NATS tool can read it. It differs
+// streamConfig returns the stream configuration of a standard key-value bucket, so that any NATS tool can read it. It differs
 // in having a clock-based first sequence number and allowing reads only from the leader.
-func (s *Store) config() jetstream.StreamConfig {
+func (s *Store) streamConfig() jetstream.StreamConfig {
 	storage := jetstream.FileStorage
 	if s.opts.Memory {
 		storage = jetstream.MemoryStorage
@@ -115,8 +115,8 @@ func (s *Store) config() jetstream.StreamConfig {
 	}
 }
 
-// readLast reads the last message of a subject from the stream's leader.
-func (s *Store) readLast(ctx context.Context, subject string) (*jetstream.RawStreamMsg, error) {
+// readLastFromLeader reads the last message of a subject from the stream's leader.
+func (s *Store) readLastFromLeader(ctx context.Context, subject string) (*jetstream.RawStreamMsg, error) {
 	stream, err := s.js.Stream(ctx, s.streamName())
 	if err != nil {
 		return nil, err

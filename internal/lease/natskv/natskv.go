@@ -80,7 +80,7 @@ func Open(ctx context.Context, nc *nats.Conn, bucket string, opts Options) (*Sto
 	}
 	s := &Store{nc: nc, js: js, bucket: bucket, opts: opts, watches: map[*watch]context.CancelFunc{}}
 	if err := s.ensureBucket(ctx); err != nil {
-		return nil, s.wrap("open", "", err)
+		return nil, s.wrapError("open", "", err)
 	}
 	if _, err := s.Incarnation(ctx); err != nil {
 		return nil, err
@@ -99,23 +99,23 @@ func (s *Store) create(ctx context.Context, key string, value []byte, ttl time.D
 	}
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
-	rev, err := s.write(ctx, s.messageWithTTL(key, value, 0, ttl))
+	rev, err := s.publishWithRetry(ctx, s.messageWithTTL(key, value, 0, ttl))
 	if errors.Is(err, tidemill.ErrConflict) {
 		// The subject has a message: either a live entry or a deletion marker.
-		last, lerr := s.last(ctx, key)
+		last, lerr := s.lastMessageOfKey(ctx, key)
 		switch {
 		case errors.Is(lerr, tidemill.ErrNotFound): // the marker itself expired in between
-			rev, err = s.write(ctx, s.messageWithTTL(key, value, 0, ttl))
+			rev, err = s.publishWithRetry(ctx, s.messageWithTTL(key, value, 0, ttl))
 		case lerr != nil:
-			return 0, s.wrap("create", key, lerr)
+			return 0, s.wrapError("create", key, lerr)
 		case isDeleteMarker(last.Header):
-			rev, err = s.write(ctx, s.messageWithTTL(key, value, last.Sequence, ttl))
+			rev, err = s.publishWithRetry(ctx, s.messageWithTTL(key, value, last.Sequence, ttl))
 		}
 	}
 	if errors.Is(err, tidemill.ErrConflict) {
 		return 0, fmt.Errorf("create %s: %w", key, tidemill.ErrExists)
 	}
-	return rev, s.wrap("create", key, err)
+	return rev, s.wrapError("create", key, err)
 }
 
 // Update implements lease.Store.
@@ -132,8 +132,8 @@ func (s *Store) update(ctx context.Context, key string, value []byte, rev uint64
 	}
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
-	next, err := s.write(ctx, s.messageWithTTL(key, value, rev, ttl))
-	return next, s.wrap("update", key, err)
+	next, err := s.publishWithRetry(ctx, s.messageWithTTL(key, value, rev, ttl))
+	return next, s.wrapError("update", key, err)
 }
 
 // Delete implements lease.Store.
@@ -150,8 +150,8 @@ func (s *Store) Delete(ctx context.Context, key string, rev uint64) error {
 	m.Header.Set("KV-Operation", "PURGE")
 	m.Header.Set(jetstream.MsgRollup, jetstream.MsgRollupSubject)
 	m.Header.Set(jetstream.MsgTTLHeader, markerTTL.String())
-	_, err := s.write(ctx, m)
-	return s.wrap("delete", key, err)
+	_, err := s.publishWithRetry(ctx, m)
+	return s.wrapError("delete", key, err)
 }
 
 // Get implements lease.Store.
@@ -161,12 +161,12 @@ func (s *Store) Get(ctx context.Context, key string) (lease.Entry, error) {
 	}
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
-	m, err := s.last(ctx, key)
+	m, err := s.lastMessageOfKey(ctx, key)
 	if err == nil && isDeleteMarker(m.Header) {
 		err = tidemill.ErrNotFound
 	}
 	if err != nil {
-		return lease.Entry{}, s.wrap("read", key, err)
+		return lease.Entry{}, s.wrapError("read", key, err)
 	}
 	return lease.Entry{Key: key, Value: m.Data, Revision: m.Sequence}, nil
 }
@@ -183,19 +183,19 @@ func (s *Store) List(ctx context.Context, prefix string) ([]lease.Entry, error) 
 	// another server.
 	for end := time.Now().Add(defaultTimeout); errors.Is(err, context.Canceled) && ctx.Err() == nil; {
 		if time.Now().After(end) {
-			return nil, s.wrap("list", prefix, context.DeadlineExceeded)
+			return nil, s.wrapError("list", prefix, context.DeadlineExceeded)
 		}
 		r, err = s.subscribe(ctx, prefix)
 	}
 	if err != nil {
-		return nil, s.wrap("list", prefix, err)
+		return nil, s.wrapError("list", prefix, err)
 	}
 	defer r.close()
 	found := map[string]lease.Entry{}
 	for {
 		e, ok := r.next(ctx)
 		if !ok {
-			return nil, s.wrap("list", prefix, context.DeadlineExceeded)
+			return nil, s.wrapError("list", prefix, context.DeadlineExceeded)
 		}
 		if e == nil {
 			break
@@ -204,7 +204,7 @@ func (s *Store) List(ctx context.Context, prefix string) ([]lease.Entry, error) 
 	}
 	names, err := s.listKeys(ctx, prefix)
 	if err != nil {
-		return nil, s.wrap("list", prefix, err)
+		return nil, s.wrapError("list", prefix, err)
 	}
 	for _, key := range names {
 		if _, ok := found[key]; ok {
@@ -252,18 +252,18 @@ func (s *Store) Incarnation(ctx context.Context) (string, error) {
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	for {
-		m, err := s.last(ctx, incarnationKey)
+		m, err := s.lastMessageOfKey(ctx, incarnationKey)
 		switch {
 		case err == nil:
 			return string(m.Data), nil
 		case !errors.Is(err, tidemill.ErrNotFound):
-			return "", s.wrap("read", incarnationKey, err)
+			return "", s.wrapError("read", incarnationKey, err)
 		}
 		// The bucket is new or was emptied. The first client to write the key chooses the incarnation.
 		m2 := s.conditionalWriteMsg(incarnationKey, []byte(rand.Text()), 0)
 		m2.Header.Del(jetstream.MsgTTLHeader)
-		if _, err := s.write(ctx, m2); err != nil && !errors.Is(err, tidemill.ErrConflict) {
-			return "", s.wrap("create", incarnationKey, err)
+		if _, err := s.publishWithRetry(ctx, m2); err != nil && !errors.Is(err, tidemill.ErrConflict) {
+			return "", s.wrapError("create", incarnationKey, err)
 		}
 	}
 }
@@ -328,9 +328,9 @@ func (s *Store) messageWithTTL(key string, value []byte, rev uint64, ttl time.Du
 	return m
 }
 
-// write publishes m, retrying until it gets a definite response or ctx ends. It returns the new sequence number, or
+// publishWithRetry publishes m, retrying until it gets a definite response or ctx ends. It returns the new sequence number, or
 // tidemill.ErrConflict if the expected sequence number did not match.
-func (s *Store) write(ctx context.Context, m *nats.Msg) (uint64, error) {
+func (s *Store) publishWithRetry(ctx context.Context, m *nats.Msg) (uint64, error) {
 	unclear, made := false, false
 	for {
 		// A publish while disconnected would be sent long after its caller gave up.
@@ -341,7 +341,7 @@ func (s *Store) write(ctx context.Context, m *nats.Msg) (uint64, error) {
 			continue
 		}
 		actx, cancel := context.WithTimeout(ctx, attemptTimeout)
-		ack, err := s.js.PublishMsg(actx, clone(m), jetstream.WithRetryAttempts(0))
+		ack, err := s.js.PublishMsg(actx, cloneMessage(m), jetstream.WithRetryAttempts(0))
 		cancel()
 		var api *jetstream.APIError
 		switch {
@@ -377,7 +377,7 @@ func (s *Store) write(ctx context.Context, m *nats.Msg) (uint64, error) {
 // the sequence number, which is the case if the subject's last message has m's id. If a later write has replaced that
 // message, the result is an ordinary conflict.
 func (s *Store) resolveConflict(ctx context.Context, m *nats.Msg) (uint64, error) {
-	last, err := s.lastSubject(ctx, m.Subject)
+	last, err := s.lastMessageOfSubject(ctx, m.Subject)
 	if err == nil && last.Header.Get(jetstream.MsgIDHeader) == m.Header.Get(jetstream.MsgIDHeader) {
 		return last.Sequence, nil
 	}
@@ -396,7 +396,7 @@ func (s *Store) waitBeforeRetry(ctx context.Context, cause error) error {
 	return nil
 }
 
-func clone(m *nats.Msg) *nats.Msg {
+func cloneMessage(m *nats.Msg) *nats.Msg {
 	c := nats.NewMsg(m.Subject)
 	c.Data = m.Data
 	for k, v := range m.Header {
@@ -410,15 +410,15 @@ func isRevisionConflict(err *jetstream.APIError) bool {
 		err.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequenceConstant
 }
 
-// last returns the last message of a key, which may be a deletion marker, or tidemill.ErrNotFound.
-func (s *Store) last(ctx context.Context, key string) (*jetstream.RawStreamMsg, error) {
-	return s.lastSubject(ctx, s.subject(key))
+// lastMessageOfKey returns the last message of a key, which may be a deletion marker, or tidemill.ErrNotFound.
+func (s *Store) lastMessageOfKey(ctx context.Context, key string) (*jetstream.RawStreamMsg, error) {
+	return s.lastMessageOfSubject(ctx, s.subject(key))
 }
 
-func (s *Store) lastSubject(ctx context.Context, subject string) (*jetstream.RawStreamMsg, error) {
+func (s *Store) lastMessageOfSubject(ctx context.Context, subject string) (*jetstream.RawStreamMsg, error) {
 	for {
 		actx, cancel := context.WithTimeout(ctx, attemptTimeout)
-		m, err := s.readLast(actx, subject)
+		m, err := s.readLastFromLeader(actx, subject)
 		cancel()
 		switch {
 		case err == nil:
@@ -444,8 +444,8 @@ func isDeleteMarker(h nats.Header) bool {
 	return h.Get("KV-Operation") != "" || h.Get(jetstream.MarkerReasonHeader) != ""
 }
 
-// wrap adds the operation and a tidemill error kind to an error from the server or the client library.
-func (s *Store) wrap(op, key string, err error) error {
+// wrapError adds the operation and a tidemill error kind to an error from the server or the client library.
+func (s *Store) wrapError(op, key string, err error) error {
 	if err == nil {
 		return nil
 	}

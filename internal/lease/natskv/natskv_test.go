@@ -108,15 +108,15 @@ func TestSessionHandsOver(t *testing.T) {
 	epoch := first.Epoch()
 	for e := leasetest.Next(t, w); e.Revision <= epoch; e = leasetest.Next(t, w) {
 	}
-	if first.Epoch() != epoch || !first.Valid() || second.Valid() {
-		t.Fatalf("epoch %d → %d, valid %v and %v", epoch, first.Epoch(), first.Valid(), second.Valid())
+	if first.Epoch() != epoch || !first.IsHeld() || second.IsHeld() {
+		t.Fatalf("epoch %d → %d, valid %v and %v", epoch, first.Epoch(), first.IsHeld(), second.IsHeld())
 	}
 	cancel()
 	if err := <-firstDone; err != nil {
 		t.Fatal(err)
 	}
 	<-second.Acquired()
-	if first.Valid() || second.Epoch() <= epoch {
+	if first.IsHeld() || second.Epoch() <= epoch {
 		t.Fatalf("epoch %d after %d", second.Epoch(), epoch)
 	}
 	cancel2()
@@ -260,12 +260,12 @@ func TestLostAnswer(t *testing.T) {
 	srv, _ := startServer(t, t.TempDir(), -1)
 	s := open(t, connect(t, srv), "records", Options{})
 	m := s.conditionalWriteMsg("a", []byte("1"), 0)
-	if _, err := s.js.PublishMsg(ctx, clone(m)); err != nil {
+	if _, err := s.js.PublishMsg(ctx, cloneMessage(m)); err != nil {
 		t.Fatal(err)
 	}
 	// A retry sends the same message again, which conflicts with the first one. That counts as success only if an
 	// earlier attempt got no response.
-	if _, err := s.write(ctx, m); !errors.Is(err, tidemill.ErrConflict) {
+	if _, err := s.publishWithRetry(ctx, m); !errors.Is(err, tidemill.ErrConflict) {
 		t.Fatalf("a repeat without an unclear attempt: %v", err)
 	}
 	rev, err := s.resolveConflict(ctx, m)

@@ -28,7 +28,7 @@ func (s *Store) Watch(ctx context.Context, prefix string) (<-chan lease.Entry, e
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		return nil, s.wrap("watch", prefix, errors.New("the store is closed"))
+		return nil, s.wrapError("watch", prefix, errors.New("the store is closed"))
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	w := &watch{store: s, prefix: prefix, out: make(chan lease.Entry), known: map[string]uint64{}}
@@ -108,12 +108,12 @@ func (w *watch) subscribeAndDeliver(ctx context.Context, status <-chan nats.Stat
 			case !ok:
 				return caughtUp
 			case e != nil:
-				ent, wanted := r.entry(e)
+				ent, wanted := r.toLeaseEntry(e)
 				if !wanted {
 					continue
 				}
 				seen[ent.Key] = true
-				if !w.deliver(ctx, ent) {
+				if !w.deliverIfNew(ctx, ent) {
 					return caughtUp
 				}
 			case !caughtUp:
@@ -127,7 +127,7 @@ func (w *watch) subscribeAndDeliver(ctx context.Context, status <-chan nats.Stat
 					} else if !errors.Is(err, tidemill.ErrNotFound) {
 						return false
 					}
-					if !w.deliver(ctx, lease.Entry{Key: key, Deleted: true}) {
+					if !w.deliverIfNew(ctx, lease.Entry{Key: key, Deleted: true}) {
 						return false
 					}
 				}
@@ -143,8 +143,8 @@ func (w *watch) subscribeAndDeliver(ctx context.Context, status <-chan nats.Stat
 	}
 }
 
-// deliver sends e unless the reader already has that state. It returns false if ctx ended.
-func (w *watch) deliver(ctx context.Context, e lease.Entry) bool {
+// deliverIfNew sends e unless the reader already has that state. It returns false if ctx ended.
+func (w *watch) deliverIfNew(ctx context.Context, e lease.Entry) bool {
 	rev, had := w.known[e.Key]
 	switch {
 	case e.Deleted && !had, !e.Deleted && had && rev == e.Revision:
@@ -232,14 +232,14 @@ func (r *subscription) next(ctx context.Context) (*lease.Entry, bool) {
 			if e == nil {
 				return nil, true
 			}
-			if ent, wanted := r.entry(e); wanted {
+			if ent, wanted := r.toLeaseEntry(e); wanted {
 				return &ent, true
 			}
 		}
 	}
 }
 
-func (r *subscription) entry(e jetstream.KeyValueEntry) (lease.Entry, bool) {
+func (r *subscription) toLeaseEntry(e jetstream.KeyValueEntry) (lease.Entry, bool) {
 	key := e.Key()
 	if key == incarnationKey || !strings.HasPrefix(key, r.prefix) {
 		return lease.Entry{}, false

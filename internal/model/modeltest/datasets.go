@@ -134,12 +134,12 @@ func GenerateDataSets(n int, seed uint64) []*Set {
 			rows[i] = kind.make(r, i)
 		}
 		sets[k] = &Set{Name: kind.name, Label: kind.label}
-		sets[k].build(rows)
+		sets[k].buildFromRows(rows)
 	}
 	return sets
 }
 
-func (s *Set) build(rows []row) {
+func (s *Set) buildFromRows(rows []row) {
 	var fields []arrow.Field
 	for j := range rows[0].x {
 		fields = append(fields, arrow.Field{Name: fmt.Sprint("x", j), Type: arrow.PrimitiveTypes.Float64, Nullable: true})

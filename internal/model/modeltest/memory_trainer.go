@@ -70,7 +70,7 @@ func (p *MemoryTrainer) TrainOnce(rows arrow.RecordBatch) {
 // Predict returns the predictions [rows × outputs] that a version of the model would make.
 func (p *MemoryTrainer) Predict(rows arrow.RecordBatch) []float32 {
 	p.tb.Helper()
-	live := predict.NewLive(p.Model, p.server)
+	live := predict.NewLiveScorer(p.Model, p.server)
 	p.must(live.Refresh())
 	predictions, err := live.Predict(nil, rows)
 	p.must(err)

@@ -44,8 +44,8 @@ func (c *cache[T]) get(key string, ttl time.Duration, fetch func() (T, error)) (
 	return c.value, c.err
 }
 
-// last returns the cached value, even if it has expired.
-func (c *cache[T]) last() T {
+// lastValueEvenIfExpired returns the cached value, even if it has expired.
+func (c *cache[T]) lastValueEvenIfExpired() T {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.value
@@ -78,15 +78,15 @@ func (m *modelCaches[T]) forModel(model string) *cache[T] {
 // fetchTimeout bounds how long the page waits for the trainer.
 const fetchTimeout = 8 * time.Second
 
-// detach returns a context that outlives the request, because other requests may be waiting for the same result.
-func detach(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+// detachContext returns a context that outlives the request, because other requests may be waiting for the same result.
+func detachContext(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), timeout)
 }
 
 // queryLeader sends a command to the leading trainer and decodes its result.
 func queryLeader[T any](ctx context.Context, c link.Commander, verb string, args map[string]string) (T, error) {
 	var v T
-	ctx, cancel := detach(ctx, fetchTimeout)
+	ctx, cancel := detachContext(ctx, fetchTimeout)
 	defer cancel()
 	data, err := c.Command(ctx, "", verb, args)
 	if err == nil {

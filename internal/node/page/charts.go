@@ -35,9 +35,9 @@ const (
 	maxWidth = 1600
 )
 
-// serveCharts responds with the charts of a model's history. ?offset= is the viewer's offset from UTC, in minutes. ?range= is "all" or a
+// serveQualityCharts responds with the charts of a model's history. ?offset= is the viewer's offset from UTC, in minutes. ?range= is "all" or a
 // duration such as 6h, and selects the charts over time. Without it, the response also has the calibration and the drift alarms.
-func (p *Page) serveCharts(w http.ResponseWriter, r *http.Request) {
+func (p *Page) serveQualityCharts(w http.ResponseWriter, r *http.Request) {
 	var since time.Time
 	timeRange := r.FormValue("range")
 	if timeRange != "" && timeRange != "all" {
@@ -59,13 +59,13 @@ func (p *Page) serveCharts(w http.ResponseWriter, r *http.Request) {
 		writeFigures(w, r, "", chart.QualityFigures(m, zone))
 		return
 	}
-	figures, note := chart.OverTime(m, zone, since), ""
+	figures, note := chart.FiguresOverTime(m, zone, since), ""
 	switch {
 	case len(figures) > 0:
 	case since.IsZero():
-		note = emptyNote("This model has no training history.")
+		note = emptyStateHTML("This model has no training history.")
 	default:
-		note = emptyNote("No version was trained in this time range.")
+		note = emptyStateHTML("No version was trained in this time range.")
 	}
 	writeFigures(w, r, note, figures)
 }
@@ -84,18 +84,18 @@ func (p *Page) serveDrift(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		writeUnavailable(w, err)
 	case judging == nil || len(judging.Distributions) == 0:
-		writeFigures(w, r, emptyNote("No distributions are available yet. They appear when the drift detector has seen enough rows."), nil)
+		writeFigures(w, r, emptyStateHTML("No distributions are available yet. They appear when the drift detector has seen enough rows."), nil)
 	case len(judging.Distributions) < len(judging.Drift):
 		note := fmt.Sprintf("The first %d of %d drifting columns.", len(judging.Distributions), len(judging.Drift))
-		writeFigures(w, r, textNote(note), chart.DriftFigures(judging.Distributions))
+		writeFigures(w, r, noteHTML(note), chart.DriftFigures(judging.Distributions))
 	default:
 		writeFigures(w, r, "", chart.DriftFigures(judging.Distributions))
 	}
 }
 
-// serveCurves responds with the curves of a recent version on rows that it was not trained on. If the version cannot be evaluated, the
+// serveEvaluationCurves responds with the curves of a recent version on rows that it was not trained on. If the version cannot be evaluated, the
 // response gives the reason, and the calibration from training.
-func (p *Page) serveCurves(w http.ResponseWriter, r *http.Request) {
+func (p *Page) serveEvaluationCurves(w http.ResponseWriter, r *http.Request) {
 	model := r.PathValue("model")
 	m, err := p.qualityCharts(r.Context(), model)
 	if err != nil {
@@ -104,26 +104,26 @@ func (p *Page) serveCurves(w http.ResponseWriter, r *http.Request) {
 	}
 	if a := m.Now.Alerts; a != nil {
 		advice := "To measure the model with labels, run: tidemill evaluate " + model + " FILE --label COLUMN"
-		if f := chart.RecentReasons(a); f != nil {
-			writeFigures(w, r, textNote(advice), []chart.Figure{*f})
+		if f := chart.RecentAlertReasonsFigure(a); f != nil {
+			writeFigures(w, r, noteHTML(advice), []chart.Figure{*f})
 		} else {
-			writeFigures(w, r, emptyNote("There are no alerts yet. "+advice), nil)
+			writeFigures(w, r, emptyStateHTML("There are no alerts yet. "+advice), nil)
 		}
 		return
 	}
 	e, err := p.evaluations.forModel(model).get("", evaluationTTL, func() (*quality.Evaluation, error) {
 		p.evaluating.Lock()
 		defer p.evaluating.Unlock()
-		ctx, cancel := detach(r.Context(), evaluationTimeout)
+		ctx, cancel := detachContext(r.Context(), evaluationTimeout)
 		defer cancel()
 		return p.cfg.History.Curves(ctx, model)
 	})
-	if reason := notMeasured(err); reason != "" {
+	if reason := unmeasurableReason(err); reason != "" {
 		var figures []chart.Figure
-		if f := chart.TrainingCalibration(m); f != nil {
+		if f := chart.TrainingCalibrationFigure(m); f != nil {
 			figures = append(figures, *f)
 		}
-		writeFigures(w, r, emptyNote(reason+" To evaluate the model on a file, run: tidemill evaluate "+model+" FILE"), figures)
+		writeFigures(w, r, emptyStateHTML(reason+" To evaluate the model on a file, run: tidemill evaluate "+model+" FILE"), figures)
 		return
 	}
 	if err != nil {
@@ -143,7 +143,7 @@ func (p *Page) serveCurves(w http.ResponseWriter, r *http.Request) {
 	for _, text := range e.Notes {
 		note += " Note: " + text + "."
 	}
-	writeFigures(w, r, textNote(note), chart.EvaluationFigures(e))
+	writeFigures(w, r, noteHTML(note), chart.EvaluationFigures(e))
 }
 
 // serveImportance responds with the permutation importance of a model's columns. It is measured only on request.
@@ -155,12 +155,12 @@ func (p *Page) serveImportance(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (*quality.ColumnImportance, error) {
-		ctx, cancel := detach(r.Context(), fetchTimeout)
+		ctx, cancel := detachContext(r.Context(), fetchTimeout)
 		defer cancel()
 		return p.cfg.History.Matters(ctx, model)
 	})
-	if reason := notMeasured(err); reason != "" {
-		writeFigures(w, r, emptyNote(reason), nil)
+	if reason := unmeasurableReason(err); reason != "" {
+		writeFigures(w, r, emptyStateHTML(reason), nil)
 		return
 	}
 	if err != nil {
@@ -175,8 +175,8 @@ func (p *Page) serveImportance(w http.ResponseWriter, r *http.Request) {
 	writeFigures(w, r, "", figures)
 }
 
-// notMeasured returns a sentence if err means that the model or its rows are unsuitable for a measurement, and otherwise "".
-func notMeasured(err error) string {
+// unmeasurableReason returns a sentence if err means that the model or its rows are unsuitable for a measurement, and otherwise "".
+func unmeasurableReason(err error) string {
 	switch {
 	case errors.Is(err, tidemill.ErrNotFound):
 		return "Not measured: the topic has too few rows that the model was not trained on."
@@ -186,8 +186,10 @@ func notMeasured(err error) string {
 	return ""
 }
 
-func textNote(text string) string  { return `<p class="note">` + html.EscapeString(text) + "</p>" }
-func emptyNote(text string) string { return `<p class="empty">` + html.EscapeString(text) + "</p>" }
+func noteHTML(text string) string { return `<p class="note">` + html.EscapeString(text) + "</p>" }
+func emptyStateHTML(text string) string {
+	return `<p class="empty">` + html.EscapeString(text) + "</p>"
+}
 
 // writeFigures responds with an HTML fragment: note, which is HTML, followed by the figures at ?width= pixels.
 func writeFigures(w http.ResponseWriter, r *http.Request, note string, figures []chart.Figure) {
@@ -197,7 +199,7 @@ func writeFigures(w http.ResponseWriter, r *http.Request, note string, figures [
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Security-Policy", policy)
-	_, _ = io.WriteString(w, note+chart.HTML(figures, float64(min(max(width, minWidth), maxWidth)))) // fails only if the client has gone
+	_, _ = io.WriteString(w, note+chart.FigureGridHTML(figures, float64(min(max(width, minWidth), maxWidth)))) // fails only if the client has gone
 }
 
 // qualityCharts returns a model's history. The previous result is kept, so that only newer entries are fetched.
@@ -219,14 +221,14 @@ func (p *Page) qualityCharts(ctx context.Context, model string) (*quality.Model,
 		if c.value != nil {
 			known = &c.value.GateRecords
 		}
-		return fetchHistory(ctx, p.cfg.History, model, job, known)
+		return fetchQualityChartData(ctx, p.cfg.History, model, job, known)
 	})
 }
 
-// fetchHistory fetches the entries of a model's history that are newer than those in the argument known, and adds the
+// fetchQualityChartData fetches the entries of a model's history that are newer than those in the argument known, and adds the
 // job's current state. Both job and known may be nil.
-func fetchHistory(ctx context.Context, c quality.Service, model string, job *jobs.Status, known *quality.GateRecords) (*quality.Model, error) {
-	ctx, cancel := detach(ctx, fetchTimeout)
+func fetchQualityChartData(ctx context.Context, c quality.Service, model string, job *jobs.Status, known *quality.GateRecords) (*quality.Model, error) {
+	ctx, cancel := detachContext(ctx, fetchTimeout)
 	defer cancel()
 	judged, err := quality.FetchGateRecords(ctx, c, model, known)
 	if err != nil {
@@ -237,6 +239,6 @@ func fetchHistory(ctx context.Context, c quality.Service, model string, job *job
 		return m, nil
 	}
 	m.Now = jobs.Now(job)
-	m.Learned, err = quality.AskLearned(ctx, c, job.Job)
+	m.Learned, err = quality.FetchLearningCurve(ctx, c, job.Job)
 	return m, err
 }

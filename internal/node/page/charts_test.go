@@ -40,7 +40,7 @@ func TestTimeRange(t *testing.T) {
 func TestCurvesAreComputedOnRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // use a fake clock, because cache entries expire with time
 		c := newCluster()
-		p := New(Config{Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true} }})
+		p := New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }})
 		get(t, p, "/page/state", nil)
 		if len(c.calls) != 3 {
 			t.Errorf("the state needs the commands %v", c.calls)
@@ -83,7 +83,7 @@ func TestStateMarksPipes(t *testing.T) {
 	c := newCluster()
 	c.jobs = append(c.jobs, jobs.Status{Job: "ato.rows", Topic: "logins", State: tidemill.JobRunning, Pipe: &jobs.PipeStatus{Into: "ato.rows", Written: 7}})
 	var st State
-	get(t, New(Config{Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true} }}), "/page/state?form=", &st)
+	get(t, New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }}), "/page/state?form=", &st)
 	if m := st.Models; len(m) != 2 || m[0].Pipe != nil || m[0].Version != 4 || m[1].Pipe == nil || m[1].Pipe.Written != 7 || m[1].Topic != "logins" {
 		t.Errorf("%+v", m)
 	}

@@ -38,7 +38,7 @@ type Config struct {
 	// Topics returns the topics of the stream. It may be nil.
 	Topics func(ctx context.Context) ([]diskspace.TopicUsage, error)
 	// Sees returns the parts of /page/state that the sender of a request may see.
-	Sees func(*http.Request) Rights
+	Sees func(*http.Request) ViewerRights
 }
 
 // NodeInfo identifies the node that serves the page.
@@ -48,8 +48,8 @@ type NodeInfo struct {
 	Roles   []string `json:"roles"`
 }
 
-// Rights are a viewer's permissions. The routes and RPCs with the same data require the same permissions, so the page reveals nothing extra.
-type Rights struct {
+// ViewerRights are a viewer's permissions. The routes and RPCs with the same data require the same permissions, so the page reveals nothing extra.
+type ViewerRights struct {
 	Jobs        bool // the viewer may see jobs, versions, cluster members and example rows
 	Predictions bool // the viewer may see the served models and their inputs
 	// Model reports whether the viewer may see a model or pipe. If it is nil, all are visible.
@@ -57,7 +57,7 @@ type Rights struct {
 }
 
 // isOutOfScope reports whether a model or pipe is outside the caller's scope.
-func (r Rights) isOutOfScope(name string) bool { return r.Model != nil && !r.Model(name) }
+func (r ViewerRights) isOutOfScope(name string) bool { return r.Model != nil && !r.Model(name) }
 
 //go:embed static
 var static embed.FS
@@ -94,20 +94,20 @@ func (p *Page) Routes() map[string]http.HandlerFunc {
 		"/page/":                    serveAsset,
 		"/page/state":               p.serveState,
 		"/page/versions/{model...}": p.serveVersions,
-		"/page/charts/{model...}":   p.serveCharts,
+		"/page/charts/{model...}":   p.serveQualityCharts,
 		"/page/drift/{model...}":    p.serveDrift,
-		"/page/curves/{model...}":   p.serveCurves,
+		"/page/curves/{model...}":   p.serveEvaluationCurves,
 		"/page/matters/{model...}":  p.serveImportance,
-		"/page/settings/{model...}": p.serveSettings,
+		"/page/settings/{model...}": p.serveJobYAML,
 	}
 	for pattern, h := range routes {
-		routes[pattern] = readOnly(h)
+		routes[pattern] = readOnlyHandler(h)
 	}
 	return routes
 }
 
-// readOnly sets the headers that all responses have, and refuses methods other than GET and HEAD.
-func readOnly(next http.HandlerFunc) http.HandlerFunc {
+// readOnlyHandler sets the headers that all responses have, and refuses methods other than GET and HEAD.
+func readOnlyHandler(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("X-Content-Type-Options", "nosniff")
@@ -124,7 +124,7 @@ func readOnly(next http.HandlerFunc) http.HandlerFunc {
 
 func serveIndex(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Security-Policy", policy)
-	writeFile(w, "index.html", "text/html")
+	serveStaticFile(w, "index.html", "text/html")
 }
 
 // serveAsset responds with a style sheet or a script.
@@ -134,16 +134,16 @@ func serveAsset(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/css; charset=utf-8")
 		_, _ = io.WriteString(w, chart.CSS) // fails only if the client has gone
 	case path.Ext(name) == ".css":
-		writeFile(w, name, "text/css")
+		serveStaticFile(w, name, "text/css")
 	case path.Ext(name) == ".js":
-		writeFile(w, name, "text/javascript")
+		serveStaticFile(w, name, "text/javascript")
 	default:
 		writeError(w, http.StatusNotFound, "no such page")
 	}
 }
 
-// writeFile responds with a file of static/.
-func writeFile(w http.ResponseWriter, name, mediaType string) {
+// serveStaticFile responds with a file of static/.
+func serveStaticFile(w http.ResponseWriter, name, mediaType string) {
 	data, err := static.ReadFile("static/" + name)
 	if err != nil {
 		writeError(w, http.StatusNotFound, "no such page")

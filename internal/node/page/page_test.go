@@ -63,9 +63,9 @@ func (c *cluster) Judged(_ context.Context, model string, _, _ int64) (*quality.
 	return &judged, c.err
 }
 
-func (c *cluster) Learned(context.Context, string) (progress.Curve, error) {
+func (c *cluster) Learned(context.Context, string) (progress.LearningCurve, error) {
 	c.calls[quality.VerbLearned]++
-	return progress.Curve{Windows: []progress.LossWindow{{Until: 900, Loss: 0.31, Constant: 0.62}}}, c.err
+	return progress.LearningCurve{Windows: []progress.LossWindow{{Until: 900, Loss: 0.31, Constant: 0.62}}}, c.err
 }
 
 func (c *cluster) Matters(_ context.Context, model string) (*quality.ColumnImportance, error) {
@@ -122,7 +122,7 @@ func TestStateListsContenders(t *testing.T) {
 		{Model: "churn", Kind: wire.ContenderImport, Name: "churn.json", Version: 1, Serves: true},
 	}
 	var st State
-	get(t, New(Config{Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true} }}), "/page/state", &st)
+	get(t, New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }}), "/page/state", &st)
 	if len(st.Models) != 2 || len(st.Models[0].Contenders) != 1 || st.Models[0].Contenders[0].Recent.Loss != 0.25 || st.Models[1].Serves != "version 1" {
 		t.Errorf("%+v", st.Models)
 	}
@@ -131,7 +131,7 @@ func TestStateListsContenders(t *testing.T) {
 func TestStateListsJobsAndMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // use a fake clock, because cache entries expire with time
 		c := newCluster()
-		p := New(Config{Node: NodeInfo{ID: "n1"}, Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true, Predictions: true} }})
+		p := New(Config{Node: NodeInfo{ID: "n1"}, Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true, Predictions: true} }})
 		var st State
 		for range 3 {
 			if code, body := get(t, p, "/page/state", &st); code != http.StatusOK {
@@ -162,7 +162,7 @@ func TestStateListsJobsAndMembers(t *testing.T) {
 // A client that may not list jobs does not see them on the page either.
 func TestStateKeepsToRights(t *testing.T) {
 	c := newCluster()
-	p := New(Config{Node: NodeInfo{ID: "n1"}, Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Predictions: true} }})
+	p := New(Config{Node: NodeInfo{ID: "n1"}, Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Predictions: true} }})
 	var st State
 	_, body := get(t, p, "/page/state", &st)
 	if strings.Contains(body, "clicks") || len(st.Members) != 0 || st.Limits == "" || len(c.calls) != 0 {
@@ -175,8 +175,8 @@ func TestStateKeepsToScope(t *testing.T) {
 	c := newCluster()
 	c.jobs = append(c.jobs, jobs.Status{Job: "shop", Model: "shop", State: tidemill.JobRunning})
 	c.contenders = []wire.Contender{{Model: "churn", Kind: wire.ContenderImport}}
-	rights := Rights{Jobs: true, Model: func(name string) bool { return name == "shop" }}
-	p := New(Config{Command: c, History: c, Sees: func(*http.Request) Rights { return rights }})
+	rights := ViewerRights{Jobs: true, Model: func(name string) bool { return name == "shop" }}
+	p := New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights { return rights }})
 	var st State
 	if _, body := get(t, p, "/page/state", &st); strings.Contains(body, "clicks") || strings.Contains(body, "churn") || len(st.Models) != 1 {
 		t.Errorf("a caller limited to shop gets %s", body)
@@ -191,7 +191,7 @@ func TestStateKeepsToScope(t *testing.T) {
 func TestUnreachableTrainerIsReported(t *testing.T) {
 	c := newCluster()
 	c.err = fmt.Errorf("dial 10.1.2.3:7947: %w", tidemill.ErrUnavailable)
-	p := New(Config{Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true} }})
+	p := New(Config{Command: c, History: c, Sees: func(*http.Request) ViewerRights { return ViewerRights{Jobs: true} }})
 	var st State
 	get(t, p, "/page/state", &st)
 	if len(st.Wrong) != 1 || strings.Contains(st.Wrong[0].What, "10.1") || !strings.Contains(st.Wrong[0].What, "does not answer") {
@@ -228,11 +228,11 @@ func TestAlerts(t *testing.T) {
 			t.Errorf("%s: %+v, want one that contains %q", name, got, c.want)
 		}
 	}
-	refused := servingAlerts(&Model{Name: "m", Traffic: &Rates{Seconds: 9, Answered: 90, Refused: 10}}, "")
+	refused := servingAlerts(&Model{Name: "m", Traffic: &TrafficRates{Seconds: 9, Answered: 90, Refused: 10}}, "")
 	if len(refused) != 1 || !strings.Contains(refused[0].What, "10 %") {
 		t.Errorf("%+v", refused)
 	}
-	if got := servingAlerts(&Model{Traffic: &Rates{Seconds: 9, Answered: 90}}, "its files are damaged"); len(got) != 1 || !strings.Contains(got[0].What, "damaged") {
+	if got := servingAlerts(&Model{Traffic: &TrafficRates{Seconds: 9, Answered: 90}}, "its files are damaged"); len(got) != 1 || !strings.Contains(got[0].What, "damaged") {
 		t.Errorf("%+v", got)
 	}
 }
@@ -244,7 +244,7 @@ func TestRatesAreOfTheLastMinute(t *testing.T) {
 		t.Errorf("at first: %+v", r)
 	}
 	traffic := serving.Traffic{Answered: 1000}
-	var r *Rates
+	var r *TrafficRates
 	for range 300 { // five minutes at ten requests per second: nine take less than 50 µs, and one less than 200 µs
 		at = at.Add(time.Second)
 		traffic.Answered += 10
@@ -302,7 +302,7 @@ func TestCharts(t *testing.T) {
 
 // The page loads no external resources.
 func TestPageStandsAlone(t *testing.T) {
-	p := New(Config{Command: newCluster(), History: newCluster(), Sees: func(*http.Request) Rights { return Rights{} }})
+	p := New(Config{Command: newCluster(), History: newCluster(), Sees: func(*http.Request) ViewerRights { return ViewerRights{} }})
 	_, index := get(t, p, "/", nil)
 	paths := []string{"/"}
 	for _, match := range regexp.MustCompile(`"(page/[^"]+)"`).FindAllStringSubmatch(index, -1) {

@@ -70,7 +70,7 @@ type Model struct {
 	// which that version was trained on all events. Both are Unix milliseconds.
 	Made    int64           `json:"made,omitempty"`
 	Knows   int64           `json:"knows,omitempty"`
-	Traffic *Rates          `json:"traffic,omitempty"`
+	Traffic *TrafficRates   `json:"traffic,omitempty"`
 	Try     *PredictionForm `json:"try,omitempty"`
 	// Contenders lists the alternatives to the champion: rival jobs, imported versions and labelled versions. It
 	// includes the model's own job for comparison.
@@ -135,7 +135,7 @@ func (p *Page) serveState(w http.ResponseWriter, r *http.Request) {
 }
 
 // state assembles the parts of the State that rights allow.
-func (p *Page) state(ctx context.Context, rights Rights, wantsForm func(model string) bool) *State {
+func (p *Page) state(ctx context.Context, rights ViewerRights, wantsForm func(model string) bool) *State {
 	st := &State{Node: p.cfg.Node, Wrong: []Alert{}, Models: []Model{}, Members: []Member{}}
 	var all []jobs.Status
 	if rights.Jobs {
@@ -144,7 +144,7 @@ func (p *Page) state(ctx context.Context, rights Rights, wantsForm func(model st
 		if err != nil {
 			st.Wrong = append(st.Wrong, unreachableAlert(err))
 		}
-		all = slices.DeleteFunc(slices.Clone(all), func(j jobs.Status) bool { return rights.isOutOfScope(modelOf(&j).Name) })
+		all = slices.DeleteFunc(slices.Clone(all), func(j jobs.Status) bool { return rights.isOutOfScope(modelFromJobStatus(&j).Name) })
 		if members, err := p.sessions.get("", stateTTL, func() ([]wire.Session, error) {
 			return queryLeader[[]wire.Session](ctx, p.cfg.Command, jobs.VerbMembers, nil)
 		}); err == nil {
@@ -155,12 +155,12 @@ func (p *Page) state(ctx context.Context, rights Rights, wantsForm func(model st
 	}
 	shown := map[string]bool{}
 	for i := range all {
-		m := modelOf(&all[i])
+		m := modelFromJobStatus(&all[i])
 		if shown[m.Name] {
 			continue
 		}
 		shown[m.Name] = true
-		m.CatchesUp = p.meterOf(m.Name).catchUpTime(time.Now(), m.Examples, m.Behind)
+		m.CatchesUp = p.trafficMeterOf(m.Name).catchUpTime(time.Now(), m.Examples, m.Behind)
 		st.Models = append(st.Models, m)
 		st.Wrong = append(st.Wrong, jobAlerts(&all[i], m.Name)...)
 	}
@@ -177,7 +177,7 @@ func (p *Page) state(ctx context.Context, rights Rights, wantsForm func(model st
 			continue
 		}
 		m := st.model(name)
-		p.addServing(ctx, m, rights, wantsForm(name))
+		p.addServingStats(ctx, m, rights, wantsForm(name))
 		loadError := s.Trouble(name)
 		if slices.ContainsFunc(st.Wrong, func(t Alert) bool { return t.Model == name && strings.HasSuffix(t.What, loadError) }) {
 			loadError = "" // the job's list has it
@@ -198,9 +198,9 @@ func (st *State) model(name string) *Model {
 }
 
 // addContenders adds each model's contenders. It ignores errors, because state has already reported an unreachable trainer.
-func (p *Page) addContenders(ctx context.Context, st *State, rights Rights) {
+func (p *Page) addContenders(ctx context.Context, st *State, rights ViewerRights) {
 	all, _ := p.contenders.get("", stateTTL, func() ([]wire.Contender, error) {
-		ctx, cancel := detach(ctx, fetchTimeout)
+		ctx, cancel := detachContext(ctx, fetchTimeout)
 		defer cancel()
 		return p.cfg.History.Rivals(ctx, "")
 	})
@@ -220,12 +220,12 @@ func (p *Page) addContenders(ctx context.Context, st *State, rights Rights) {
 const topicsTTL = 10 * time.Second
 
 // addTopics adds the topics that rights allow, by name. It adds none if the stream does not answer.
-func (p *Page) addTopics(ctx context.Context, st *State, rights Rights) {
+func (p *Page) addTopics(ctx context.Context, st *State, rights ViewerRights) {
 	if p.cfg.Topics == nil {
 		return
 	}
 	all, _ := p.topics.get("", topicsTTL, func() ([]diskspace.TopicUsage, error) {
-		ctx, cancel := detach(ctx, time.Second)
+		ctx, cancel := detachContext(ctx, time.Second)
 		defer cancel()
 		return p.cfg.Topics(ctx)
 	})
@@ -233,10 +233,10 @@ func (p *Page) addTopics(ctx context.Context, st *State, rights Rights) {
 	slices.SortFunc(st.Topics, func(a, b diskspace.TopicUsage) int { return cmp.Compare(a.Topic, b.Topic) })
 }
 
-// addServing adds the data of this node's prediction server: traffic, freshness and, if withForm is set, the prediction form.
-func (p *Page) addServing(ctx context.Context, m *Model, rights Rights, withForm bool) {
+// addServingStats adds the data of this node's prediction server: traffic, freshness and, if withForm is set, the prediction form.
+func (p *Page) addServingStats(ctx context.Context, m *Model, rights ViewerRights, withForm bool) {
 	s := p.cfg.Serving
-	m.Traffic = p.meterOf(m.Name).rates(time.Now(), s.Traffic(m.Name))
+	m.Traffic = p.trafficMeterOf(m.Name).rates(time.Now(), s.Traffic(m.Name))
 	d, err := s.Describe(ctx, m.Name, "")
 	if err != nil {
 		return
@@ -267,8 +267,8 @@ func (p *Page) addServing(ctx context.Context, m *Model, rights Rights, withForm
 	}
 }
 
-// modelOf converts the status of a job or pipe.
-func modelOf(j *jobs.Status) Model {
+// modelFromJobStatus converts the status of a job or pipe.
+func modelFromJobStatus(j *jobs.Status) Model {
 	m := Model{Name: cmp.Or(j.Model, j.Job), Serves: "no version yet", State: j.State, Reason: j.Reason, Examples: j.Examples, Waits: j.Gate}
 	if j.Windows != nil {
 		m.Windows = j.Windows.String()
@@ -364,8 +364,8 @@ func (p *Page) jobStatuses(ctx context.Context) ([]jobs.Status, error) {
 	})
 }
 
-// meterOf returns a model's meter, creating it if needed.
-func (p *Page) meterOf(model string) *trafficMeter {
+// trafficMeterOf returns a model's meter, creating it if needed.
+func (p *Page) trafficMeterOf(model string) *trafficMeter {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	m := p.meters[model]

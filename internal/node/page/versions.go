@@ -45,9 +45,9 @@ func (p *Page) recentVersions(ctx context.Context, model string) ([]Version, err
 		return nil, err
 	}
 	key := ""
-	for _, j := range p.jobs.last() {
+	for _, j := range p.jobs.lastValueEvenIfExpired() {
 		if j.Model == model {
-			key = modelOf(&j).Key
+			key = modelFromJobStatus(&j).Key
 		}
 	}
 	all, err := p.versions.forModel(model).get(key, versionsTTL, func() ([]judge.VersionStatus, error) {
@@ -63,13 +63,13 @@ func (p *Page) recentVersions(ctx context.Context, model string) ([]Version, err
 	out := []Version{}
 	for i, v := range slices.Backward(all) {
 		if len(all)-i <= maxVersions || v.Serves {
-			out = append(out, versionOf(&v))
+			out = append(out, versionFromStatus(&v))
 		}
 	}
 	return out, nil
 }
 
-func versionOf(v *judge.VersionStatus) Version {
+func versionFromStatus(v *judge.VersionStatus) Version {
 	out := Version{Number: v.Number, Serves: v.Serves, Decision: v.Decision, Reason: v.Reason, Made: v.Created.UnixMilli(), Examples: v.Examples, Evidence: v.Evidence}
 	switch {
 	case v.Waits != "":
@@ -88,14 +88,14 @@ func versionOf(v *judge.VersionStatus) Version {
 	return out
 }
 
-// serveSettings responds with the file of a model's job, as tidemill job --yaml prints it.
-func (p *Page) serveSettings(w http.ResponseWriter, r *http.Request) {
+// serveJobYAML responds with the file of a model's job, as tidemill job --yaml prints it.
+func (p *Page) serveJobYAML(w http.ResponseWriter, r *http.Request) {
 	job := r.PathValue("model")
 	if err := snapshot.CheckName("job", job); err != nil {
 		writeUnavailable(w, err)
 		return
 	}
-	ctx, cancel := detach(r.Context(), fetchTimeout)
+	ctx, cancel := detachContext(r.Context(), fetchTimeout)
 	defer cancel()
 	text, err := p.cfg.Command.Command(ctx, job, jobs.VerbSpec, nil)
 	if err != nil {

@@ -65,8 +65,8 @@ func Rows(n int, seed uint64) arrow.RecordBatch {
 	return b.NewRecordBatch()
 }
 
-// Files returns the files of a model version, including probe rows. The version number seeds its random weights.
-func Files(tb testing.TB, name string, number int64) *snapshot.VersionFiles {
+// VersionFiles returns the files of a model version, including probe rows. The version number seeds its random weights.
+func VersionFiles(tb testing.TB, name string, number int64) *snapshot.VersionFiles {
 	tb.Helper()
 	spec := Spec(name)
 	return RandomVersion(tb, spec, number)
@@ -130,7 +130,7 @@ func RandomVersionFor(tb testing.TB, spec tidemill.Spec, number int64, rows, pro
 		f.Tables = append(f.Tables, table)
 	}
 	for _, t := range m.Layout.Tensors {
-		v := snapshot.FrozenTensor{TensorSpec: t.TensorSpec}
+		v := snapshot.VersionTensor{TensorSpec: t.TensorSpec}
 		for range t.Len() {
 			v.Values = append(v.Values, float32(r.NormFloat64()))
 		}

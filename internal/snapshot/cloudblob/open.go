@@ -120,9 +120,9 @@ func probe(ctx context.Context, b *blob.Bucket, parts bool, access Access) error
 		return nil
 	}
 	content := []byte("whether this store refuses to create what exists")
-	err := probeWrite(ctx, b, access, content, &blob.WriterOptions{ContentType: "text/plain", IfNotExist: true})
+	err := checkWritable(ctx, b, access, content, &blob.WriterOptions{ContentType: "text/plain", IfNotExist: true})
 	if err == nil && parts {
-		err = probeWrite(ctx, b, access, bytes.Repeat(content, minPartBytes/len(content)+2), &blob.WriterOptions{ContentType: "text/plain", IfNotExist: true, BufferSize: minPartBytes})
+		err = checkWritable(ctx, b, access, bytes.Repeat(content, minPartBytes/len(content)+2), &blob.WriterOptions{ContentType: "text/plain", IfNotExist: true, BufferSize: minPartBytes})
 	}
 	return err
 }
@@ -130,7 +130,7 @@ func probe(ctx context.Context, b *blob.Bucket, parts bool, access Access) error
 // minPartBytes is the minimum part size of an S3 multipart upload.
 const minPartBytes = 5 << 20
 
-func probeWrite(ctx context.Context, b *blob.Bucket, access Access, content []byte, opts *blob.WriterOptions) error {
+func checkWritable(ctx context.Context, b *blob.Bucket, access Access, content []byte, opts *blob.WriterOptions) error {
 	name := "probe/" + rand.Text()
 	if access == AppendAccess {
 		name = fmt.Sprintf("probe/%d-bytes", len(content))

@@ -69,8 +69,8 @@ func (b *bucket) waitPending(ctx context.Context, name string) error {
 	}
 }
 
-// claim gives the caller the exclusive right to publish or delete name, until it calls release.
-func (b *bucket) claim(ctx context.Context, name string) (release func(), err error) {
+// lockBlobName gives the caller the exclusive right to publish or delete name, until it calls release.
+func (b *bucket) lockBlobName(ctx context.Context, name string) (release func(), err error) {
 	for {
 		b.mu.Lock()
 		wait := b.pending[name]
@@ -171,7 +171,7 @@ func (b *bucket) Delete(ctx context.Context, name string, opts *driver.DeleteOpt
 			return err
 		}
 	}
-	release, err := b.claim(ctx, name)
+	release, err := b.lockBlobName(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -297,7 +297,7 @@ func (l *lister) walk(folder string) error {
 		return errorKind(err)
 	}
 	// Sort each directory by its name with a trailing slash, as blob names sort: "a-b" comes before "a/b".
-	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(listedAs(a), listedAs(b)) })
+	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(entryListName(a), entryListName(b)) })
 	for _, e := range entries {
 		if len(l.objects) >= l.limit {
 			return errEnough
@@ -320,7 +320,7 @@ func (l *lister) walk(folder string) error {
 		case l.opts.Delimiter == "/" && len(below) > len(l.opts.Prefix):
 			// The delimiter collapses the directory into one entry, which is listed only if the directory contains a
 			// file.
-			if l.after < below && l.holdsAny(name) {
+			if l.after < below && l.containsAnyFile(name) {
 				l.objects = append(l.objects, &driver.ListObject{Key: below, IsDir: true})
 			}
 		default:
@@ -332,7 +332,7 @@ func (l *lister) walk(folder string) error {
 	return nil
 }
 
-func listedAs(e fs.DirEntry) string {
+func entryListName(e fs.DirEntry) string {
 	if e.IsDir() {
 		return e.Name() + "/"
 	}
@@ -344,8 +344,8 @@ func (l *lister) isDir(folder string) bool {
 	return err == nil && info.IsDir()
 }
 
-// holdsAny reports whether a directory contains a file at any depth. A failed write can leave empty directories behind.
-func (l *lister) holdsAny(folder string) bool {
+// containsAnyFile reports whether a directory contains a file at any depth. A failed write can leave empty directories behind.
+func (l *lister) containsAnyFile(folder string) bool {
 	found := false
 	_ = filepath.WalkDir(l.b.path(folder), func(_ string, e fs.DirEntry, err error) error {
 		if err == nil && !e.IsDir() {

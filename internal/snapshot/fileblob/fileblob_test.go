@@ -376,7 +376,7 @@ func FuzzCheckName(f *testing.F) {
 // TestPages lists stores with random names page by page. For any page size, prefix and delimiter, the concatenated
 // pages must equal a single large page.
 func TestPages(t *testing.T) {
-	testrun.FewChecks(t, testrun.SlowSize(t, 15, 100))
+	testrun.LimitPropertyChecks(t, testrun.SlowSize(t, 15, 100))
 	rapid.Check(t, func(r *rapid.T) {
 		dir, err := os.MkdirTemp("", "pages")
 		if err != nil {

@@ -54,7 +54,7 @@ func open(dir string, opts Options) (*bucket, error) {
 		return nil, fmt.Errorf("store directory: %w", errorKind(err))
 	}
 	if opts.ReadOnly {
-		switch found, err := checkFormat(root); {
+		switch found, err := containsStore(root); {
 		case err != nil:
 			return nil, err
 		case !found:
@@ -63,14 +63,14 @@ func open(dir string, opts Options) (*bucket, error) {
 		return newBucket(root, osFiles{}, nil), nil
 	}
 	// Check before locking too, so that no lock file is created in an unrelated directory.
-	if err := checkUsable(root); err != nil {
+	if err := checkEmptyOrStore(root); err != nil {
 		return nil, err
 	}
 	unlock, err := LockDir(root)
 	if err != nil {
 		return nil, err
 	}
-	if err := prepare(root); err != nil {
+	if err := prepareDirForWriting(root); err != nil {
 		return nil, errors.Join(err, unlock())
 	}
 	b := newBucket(root, osFiles{}, unlock)
@@ -78,12 +78,12 @@ func open(dir string, opts Options) (*bucket, error) {
 	return b, nil
 }
 
-// prepare makes a locked directory ready for writing.
-func prepare(root string) error {
-	if err := checkUsable(root); err != nil {
+// prepareDirForWriting makes a locked directory ready for writing.
+func prepareDirForWriting(root string) error {
+	if err := checkEmptyOrStore(root); err != nil {
 		return err
 	}
-	found, err := checkFormat(root)
+	found, err := containsStore(root)
 	if err != nil {
 		return err
 	}
@@ -121,9 +121,9 @@ func writeSynced(name string, data []byte) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// checkFormat reports whether root contains a store. It returns an error if this program cannot read the store's
+// containsStore reports whether root contains a store. It returns an error if this program cannot read the store's
 // format.
-func checkFormat(root string) (found bool, err error) {
+func containsStore(root string) (found bool, err error) {
 	data, err := os.ReadFile(filepath.Join(root, formatName))
 	if errors.Is(err, os.ErrNotExist) {
 		return false, nil
@@ -142,10 +142,10 @@ func checkFormat(root string) (found bool, err error) {
 	return true, nil
 }
 
-// checkUsable rejects a directory that is neither empty nor a store of a known format. This prevents a store from being
+// checkEmptyOrStore rejects a directory that is neither empty nor a store of a known format. This prevents a store from being
 // created by accident in, say, a home directory.
-func checkUsable(root string) error {
-	if found, err := checkFormat(root); found || err != nil {
+func checkEmptyOrStore(root string) error {
+	if found, err := containsStore(root); found || err != nil {
 		return err
 	}
 	entries, err := os.ReadDir(root)

@@ -102,7 +102,7 @@ func (w *writer) Close() error {
 }
 
 func (w *writer) publish() error {
-	release, err := w.b.claim(w.ctx, w.name)
+	release, err := w.b.lockBlobName(w.ctx, w.name)
 	if err != nil {
 		return err
 	}

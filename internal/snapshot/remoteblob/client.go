@@ -48,7 +48,7 @@ func modTime(in *storepb.Info) time.Time { return time.Unix(0, in.GetModTimeNs()
 
 func (b *bucket) ListPaged(ctx context.Context, opts *driver.ListOptions) (*driver.ListPage, error) {
 	if opts.BeforeList != nil {
-		if err := opts.BeforeList(noAs); err != nil {
+		if err := opts.BeforeList(asUnsupported); err != nil {
 			return nil, err
 		}
 	}
@@ -69,7 +69,7 @@ func (b *bucket) ListPaged(ctx context.Context, opts *driver.ListOptions) (*driv
 	return page, nil
 }
 
-func noAs(any) bool { return false }
+func asUnsupported(any) bool { return false }
 
 func (b *bucket) NewRangeReader(ctx context.Context, name string, offset, length int64, opts *driver.ReaderOptions) (driver.Reader, error) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -82,7 +82,7 @@ func (b *bucket) NewRangeReader(ctx context.Context, name string, offset, length
 		err = fmt.Errorf("%w: the store's response does not start with the blob's size", tidemill.ErrUnavailable)
 	}
 	if err == nil && opts.BeforeRead != nil {
-		err = opts.BeforeRead(noAs)
+		err = opts.BeforeRead(asUnsupported)
 	}
 	if err != nil {
 		cancel()
@@ -143,7 +143,7 @@ func (b *bucket) NewTypedWriter(ctx context.Context, name, _ string, opts *drive
 		return nil, errUnsupported
 	}
 	if opts.BeforeWrite != nil {
-		if err := opts.BeforeWrite(noAs); err != nil {
+		if err := opts.BeforeWrite(asUnsupported); err != nil {
 			return nil, err
 		}
 	}
@@ -248,7 +248,7 @@ func (w *writer) Close() error {
 
 func (b *bucket) Delete(ctx context.Context, name string, opts *driver.DeleteOptions) error {
 	if opts.BeforeDelete != nil {
-		if err := opts.BeforeDelete(noAs); err != nil {
+		if err := opts.BeforeDelete(asUnsupported); err != nil {
 			return err
 		}
 	}
@@ -264,7 +264,7 @@ func (b *bucket) Copy(ctx context.Context, dst, src string, opts *driver.CopyOpt
 	}
 	defer r.Close()
 	if opts.BeforeCopy != nil {
-		if err := opts.BeforeCopy(noAs); err != nil {
+		if err := opts.BeforeCopy(asUnsupported); err != nil {
 			return err
 		}
 	}

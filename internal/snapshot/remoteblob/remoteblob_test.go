@@ -94,7 +94,7 @@ func TestCrowded(t *testing.T) {
 		if _, _, err := b.ListPage(t.Context(), blob.FirstPageToken, 1, nil); err != nil {
 			t.Fatal(err)
 		}
-		if got := diskspace.IsCrowded(b); got != want {
+		if got := diskspace.IsNearlyFull(b); got != want {
 			t.Errorf("crowded: %v, want %v", got, want)
 		}
 	}

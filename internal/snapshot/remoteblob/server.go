@@ -68,7 +68,7 @@ func (s *Server) Put(stream grpc.ClientStreamingServer[storepb.PutRequest, store
 	if err != nil {
 		return errorKind(head.GetName(), err)
 	}
-	if err := receive(stream, w); err != nil {
+	if err := copyPutStream(stream, w); err != nil {
 		cancel()
 		_ = w.Close()
 		return errorKind(head.GetName(), err)
@@ -79,9 +79,9 @@ func (s *Server) Put(stream grpc.ClientStreamingServer[storepb.PutRequest, store
 	return stream.SendAndClose(&storepb.PutReply{})
 }
 
-// receive copies the chunks of a Put stream to w. It returns nil only if the size and checksum in the final message
+// copyPutStream copies the chunks of a Put stream to w. It returns nil only if the size and checksum in the final message
 // match them.
-func receive(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb.PutReply], w io.Writer) error {
+func copyPutStream(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb.PutReply], w io.Writer) error {
 	var sum hash.Hash = xxh3.New128()
 	size := int64(0)
 	req := new(storepb.PutRequest)
@@ -172,7 +172,7 @@ func (s *Server) List(ctx context.Context, req *storepb.ListRequest) (*storepb.L
 	if err != nil {
 		return nil, errorKind(req.GetPrefix(), err)
 	}
-	reply := &storepb.ListReply{NextPageToken: next, Crowded: diskspace.IsCrowded(s.bucket)}
+	reply := &storepb.ListReply{NextPageToken: next, Crowded: diskspace.IsNearlyFull(s.bucket)}
 	for _, o := range page {
 		object := &storepb.Object{Name: o.Key, IsFolder: o.IsDir}
 		if !o.IsDir {

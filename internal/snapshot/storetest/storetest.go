@@ -42,9 +42,9 @@ func Run(t *testing.T, opts Options, open func(t *testing.T) *blob.Bucket) {
 		name string
 		f    func(t *testing.T, b *blob.Bucket)
 	}{
-		{"ReadBack", readBack}, {"Ranges", func(t *testing.T, b *blob.Bucket) { testRangeReads(t, b, !opts.NothingAtEnd) }}, {"Missing", s.testMissingBlob}, {"CreateOnly", createOnly},
-		{"CreateOnlyRace", createOnlyRace}, {"Replace", testReplace}, {"Cancelled", testCancelledWrite},
-		{"List", s.testList}, {"ListPages", listPages}, {"Delete", s.testDelete}, {"Copy", s.testCopy}, {"Model", testAgainstMap},
+		{"ReadBack", testReadBack}, {"Ranges", func(t *testing.T, b *blob.Bucket) { testRangeReads(t, b, !opts.NothingAtEnd) }}, {"Missing", s.testMissingBlob}, {"CreateOnly", testCreateOnly},
+		{"CreateOnlyRace", testCreateOnlyRace}, {"Replace", testReplace}, {"Cancelled", testCancelledWrite},
+		{"List", s.testList}, {"ListPages", testListPages}, {"Delete", s.testDelete}, {"Copy", s.testCopy}, {"Model", testAgainstMap},
 	}
 	if !opts.AnyName {
 		tests = append(tests, struct {
@@ -90,7 +90,7 @@ func sampleBytes(n int) []byte {
 	return b
 }
 
-func readBack(t *testing.T, b *blob.Bucket) {
+func testReadBack(t *testing.T, b *blob.Bucket) {
 	for _, n := range []int{0, 1, 511, 512, 1 << 16, 3<<20 + 17} {
 		name := fmt.Sprintf("a/b/size-%d", n)
 		must(t, b.WriteAll(ctx, name, sampleBytes(n), nil))
@@ -149,7 +149,7 @@ func (s suite) testMissingBlob(t *testing.T, b *blob.Bucket) {
 	}
 }
 
-func createOnly(t *testing.T, b *blob.Bucket) {
+func testCreateOnly(t *testing.T, b *blob.Bucket) {
 	only := &blob.WriterOptions{IfNotExist: true}
 	must(t, b.WriteAll(ctx, "c/1", []byte("first"), only))
 	wantCode(t, b.WriteAll(ctx, "c/1", []byte("second"), only), gcerrors.FailedPrecondition)
@@ -162,10 +162,10 @@ func createOnly(t *testing.T, b *blob.Bucket) {
 	must(t, b.WriteAll(ctx, "c/1", []byte("third"), only))
 }
 
-// createOnlyRace lets 16 writers race to create the same blob, for up to 20 rounds. Exactly one must win, and every
+// testCreateOnlyRace lets 16 writers race to create the same blob, for up to 20 rounds. Exactly one must win, and every
 // loser must be able to read the winner's data. No round starts after the first minute, because a server may delay each
 // loser for seconds.
-func createOnlyRace(t *testing.T, b *blob.Bucket) {
+func testCreateOnlyRace(t *testing.T, b *blob.Bucket) {
 	for round, began := 0, time.Now(); round < 20 && time.Since(began) < time.Minute; round++ {
 		name := fmt.Sprintf("race/%d", round)
 		start := make(chan struct{})
@@ -276,7 +276,7 @@ func (s suite) testList(t *testing.T, b *blob.Bucket) {
 	}
 }
 
-func listPages(t *testing.T, b *blob.Bucket) {
+func testListPages(t *testing.T, b *blob.Bucket) {
 	var want []string
 	for i := range 25 {
 		k := fmt.Sprintf("p/%02d/x", i)

@@ -15,22 +15,22 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// plainType returns the type that a topic uses to store values of type t, or nil if there is none. Dictionaries, views,
+// topicType returns the type that a topic uses to store values of type t, or nil if there is none. Dictionaries, views,
 // decimals and extension types are converted to plain types.
-func plainType(t arrow.DataType) arrow.DataType {
+func topicType(t arrow.DataType) arrow.DataType {
 	switch t := t.(type) {
 	case *arrow.DictionaryType:
 		if t.ValueType.ID() == arrow.LARGE_STRING {
 			return arrow.BinaryTypes.String // category names are short, so they do not need 64-bit offsets
 		}
-		return plainType(t.ValueType)
+		return topicType(t.ValueType)
 	case *arrow.RunEndEncodedType:
-		return plainType(t.Encoded())
+		return topicType(t.Encoded())
 	case arrow.ExtensionType:
 		if t.ExtensionName() == "arrow.uuid" {
 			return arrow.BinaryTypes.String
 		}
-		return plainType(t.StorageType())
+		return topicType(t.StorageType())
 	case *arrow.StringViewType, *arrow.NullType:
 		return arrow.BinaryTypes.String
 	case *arrow.BinaryViewType:
@@ -40,25 +40,25 @@ func plainType(t arrow.DataType) arrow.DataType {
 	case *arrow.Float16Type:
 		return arrow.PrimitiveTypes.Float32
 	case *arrow.MapType:
-		return plainList(arrow.StructOf(t.KeyField(), t.ItemField()), nil)
+		return topicListType(arrow.StructOf(t.KeyField(), t.ItemField()), nil)
 	case *arrow.ListType:
-		return plainList(t.Elem(), t)
+		return topicListType(t.Elem(), t)
 	case *arrow.LargeListType:
-		return plainList(t.Elem(), t)
+		return topicListType(t.Elem(), t)
 	case *arrow.ListViewType:
-		return plainList(t.Elem(), nil)
+		return topicListType(t.Elem(), nil)
 	case *arrow.LargeListViewType:
-		return plainList(t.Elem(), nil)
+		return topicListType(t.Elem(), nil)
 	case *arrow.FixedSizeListType:
-		return plainList(t.Elem(), t)
+		return topicListType(t.Elem(), t)
 	case *arrow.StructType:
-		if inner := oldList(t); inner != nil {
-			return plainType(inner)
+		if inner := unwrapLegacyParquetList(t); inner != nil {
+			return topicType(inner)
 		}
 		fields := t.Fields()
 		same := true
 		for i, f := range fields {
-			p := plainType(f.Type)
+			p := topicType(f.Type)
 			if p == nil {
 				return nil
 			}
@@ -72,9 +72,9 @@ func plainType(t arrow.DataType) arrow.DataType {
 	return storableType(t)
 }
 
-// oldList returns the list that t wraps, or nil. Old Parquet files wrap each nested list in a struct with one field
+// unwrapLegacyParquetList returns the list that t wraps, or nil. Old Parquet files wrap each nested list in a struct with one field
 // named "array".
-func oldList(t *arrow.StructType) arrow.DataType {
+func unwrapLegacyParquetList(t *arrow.StructType) arrow.DataType {
 	if t.NumFields() == 1 && t.Field(0).Name == "array" {
 		if l, ok := t.Field(0).Type.(arrow.ListLikeType); ok {
 			return l
@@ -83,10 +83,10 @@ func oldList(t *arrow.StructType) arrow.DataType {
 	return nil
 }
 
-// plainList returns a list type whose element is plainType(elem). The second argument is the original list type, or
-// nil. If it is given and the element type does not change, plainList returns it.
-func plainList(elem, was arrow.DataType) arrow.DataType {
-	p := plainType(elem)
+// topicListType returns a list type whose element is topicType(elem). The second argument is the original list type, or
+// nil. If it is given and the element type does not change, topicListType returns it.
+func topicListType(elem, was arrow.DataType) arrow.DataType {
+	p := topicType(elem)
 	switch {
 	case p == nil:
 		return nil
@@ -110,10 +110,10 @@ type sourceColumn struct {
 	field arrow.Field
 }
 
-// plainColumns chooses the output name and type of each column in schema. The warnings report renamed and omitted
+// chooseOutputColumns chooses the output name and type of each column in schema. The warnings report renamed and omitted
 // columns.
-func plainColumns(name string, schema *arrow.Schema, opts *Options) (cols []sourceColumn, warnings []string, err error) {
-	described := map[string]ColumnType{}
+func chooseOutputColumns(name string, schema *arrow.Schema, opts *Options) (cols []sourceColumn, warnings []string, err error) {
+	described := map[string]DeclaredColumnType{}
 	names := make([]string, schema.NumFields())
 	for i, f := range schema.Fields() {
 		names[i] = f.Name
@@ -123,7 +123,7 @@ func plainColumns(name string, schema *arrow.Schema, opts *Options) (cols []sour
 	for _, c := range opts.Columns {
 		described[c.Name] = c
 		if !slices.Contains(names, c.Name) {
-			return nil, nil, noColumn(name, c, names)
+			return nil, nil, unknownColumnError(name, c, names)
 		}
 	}
 	for i, f := range schema.Fields() {
@@ -132,7 +132,7 @@ func plainColumns(name string, schema *arrow.Schema, opts *Options) (cols []sour
 		if isDescribed && d.Type == nil {
 			continue
 		}
-		c := sourceColumn{at: i, field: arrow.Field{Name: f.Name, Type: plainType(f.Type), Nullable: f.Nullable}}
+		c := sourceColumn{at: i, field: arrow.Field{Name: f.Name, Type: topicType(f.Type), Nullable: f.Nullable}}
 		given := opts.specifiedType(f.Name)
 		switch {
 		case given != nil && (arrow.TypeEqual(given, f.Type) || convertible(c.field.Type, given, isDescribed)):
@@ -177,7 +177,7 @@ func convertible(from, to arrow.DataType, declared bool) bool {
 	return a > 0 && b > 0 && (declared || a == b || a == 2 && b == 3)
 }
 
-func noColumn(name string, c ColumnType, names []string) error {
+func unknownColumnError(name string, c DeclaredColumnType, names []string) error {
 	remedy := "the columns are " + shorten(strings.Join(names, ", "))
 	if near := tidemill.Nearest(c.Name, names); near != "" {
 		remedy = fmt.Sprintf("did you mean %q?", near)
@@ -244,9 +244,9 @@ func valueAppender(a arrow.Array, b array.Builder) (func(i int) error, error) {
 		if !ok {
 			break
 		}
-		err = list(a.ListValues(), lb, func() { appendList(lb) }, a.ValueOffsets)
+		err = list(a.ListValues(), lb, func() { beginListValue(lb) }, a.ValueOffsets)
 	case *array.Struct:
-		if oldList(a.DataType().(*arrow.StructType)) != nil {
+		if unwrapLegacyParquetList(a.DataType().(*arrow.StructType)) != nil {
 			return valueAppender(a.Field(0), b)
 		}
 		sb, ok := b.(*array.StructBuilder)
@@ -281,7 +281,7 @@ func valueAppender(a arrow.Array, b array.Builder) (func(i int) error, error) {
 	}, err
 }
 
-func appendList(b array.ListLikeBuilder) {
+func beginListValue(b array.ListLikeBuilder) {
 	if b, ok := b.(interface{ Append(bool) }); ok {
 		b.Append(true)
 	}

@@ -55,7 +55,7 @@ func codePages(sample []byte) (pages []codePage) {
 			}
 		}
 	}
-	if pages = eastAsian(words); len(pages) > 0 {
+	if pages = matchingEastAsianEncodings(words); len(pages) > 0 {
 		return pages
 	}
 	// Each letter of a language is about 7/6 times as frequent as the next most frequent one. Encodings whose sums of
@@ -66,7 +66,7 @@ func codePages(sample []byte) (pages []codePage) {
 	for _, p := range codePageList {
 		places := -1
 		for _, letters := range p.letters {
-			if n, ok := p.rankSum(words, letters); ok && (places < 0 || n < places) {
+			if n, ok := p.sumLetterFrequencyRanks(words, letters); ok && (places < 0 || n < places) {
 				places = n
 			}
 		}
@@ -111,10 +111,10 @@ func (p *codePage) decode(word []byte) string {
 	return string(s)
 }
 
-// rankSum decodes the words with code page p, and sums the frequency ranks of their non-ASCII letters. The argument
+// sumLetterFrequencyRanks decodes the words with code page p, and sums the frequency ranks of their non-ASCII letters. The argument
 // letters lists a language's letters by rank. ok is false if the words do not fit the language: too many have foreign
 // letters or inner capitals, or their letters are too rare.
-func (p *codePage) rankSum(words [][]byte, letters string) (sum int, ok bool) {
+func (p *codePage) sumLetterFrequencyRanks(words [][]byte, letters string) (sum int, ok bool) {
 	all, odd := 0, 0
 	for _, w := range words {
 		n, at := p.countRankedLetters(w, letters)
@@ -152,9 +152,9 @@ func (p *codePage) countRankedLetters(word []byte, letters string) (all, places 
 	return all, places
 }
 
-// eastAsian returns the double-byte East Asian encodings that fit the words. It decides by the byte ranges, because
+// matchingEastAsianEncodings returns the double-byte East Asian encodings that fit the words. It decides by the byte ranges, because
 // each encoding's table begins with the most common characters.
-func eastAsian(words [][]byte) []codePage {
+func matchingEastAsianEncodings(words [][]byte) []codePage {
 	japan := codePage{name: "shift_jis", enc: japanese.ShiftJIS}
 	taiwan := codePage{name: "big5", enc: traditionalchinese.Big5}
 	china := codePage{name: "gbk", enc: simplifiedchinese.GBK}

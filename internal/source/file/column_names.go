@@ -67,9 +67,9 @@ func matchKnownNames(names []string, opts *Options) (warnings []string) {
 	return warnings
 }
 
-// respellMembers renames the JSON members whose names are other spellings of known columns. It records their original
+// renameMembersToKnownColumns renames the JSON members whose names are other spellings of known columns. It records their original
 // names, by which they are still looked up in the file. A member that Options.Columns declares keeps its name.
-func (d *Detection) respellMembers(names []string, opts *Options) {
+func (d *Detection) renameMembersToKnownColumns(names []string, opts *Options) {
 	with := *opts
 	with.Names = slices.Clone(opts.Names)
 	for _, c := range opts.Columns {

@@ -26,13 +26,13 @@ var layouts = []string{"02/Jan/2006:15:04:05 -0700", time.RFC1123Z, "Mon, 02 Jan
 // eastern rewrites East Asian dates in numeric form: 2024年1月5日 becomes 2024-1-5-.
 var eastern = strings.NewReplacer("年", "-", "月", "-", "日", "-", "년 ", "-", "월 ", "-", "일", "-", "- ", " ")
 
-// parseMoment parses a date or time in any format common in tables. order resolves dates such as 01/02/2024. It does
+// parseDateTime parses a date or time in any format common in tables. order resolves dates such as 01/02/2024. It does
 // not apply to dates that begin with the year or use dots as separators. A time without an offset is in UTC.
-func parseMoment(b []byte, order DateOrder) (time.Time, bool) {
+func parseDateTime(b []byte, order DateOrder) (time.Time, bool) {
 	if len(b) < 6 || len(b) > 40 {
 		return time.Time{}, false
 	}
-	if t, ok := numericMoment(b, order); ok {
+	if t, ok := parseNumericDate(b, order); ok {
 		return t, true
 	}
 	// Most texts are no times, and a failed time.Parse allocates its error. The parsers below are therefore called only
@@ -46,12 +46,12 @@ func parseMoment(b []byte, order DateOrder) (time.Time, bool) {
 		}
 	}
 	if east := eastern.Replace(unsafeString(b)); len(east) < len(b) {
-		return numericMoment([]byte(strings.TrimRight(east, "-")), order)
+		return parseNumericDate([]byte(strings.TrimRight(east, "-")), order)
 	}
 	if bytes.IndexFunc(b, unicode.IsLetter) < 0 {
 		return time.Time{}, false
 	}
-	if t, ok := parseNamedMonth(b); ok {
+	if t, ok := parseDateWithMonthName(b); ok {
 		return t, true
 	}
 	if bytes.IndexByte(b, ':') < 0 {
@@ -69,8 +69,8 @@ func isDigit(c byte) bool { return c >= '0' && c <= '9' }
 
 func hasDigit(b []byte) bool { return slices.ContainsFunc(b, isDigit) }
 
-// numericMoment parses a date of three numbers, optionally followed by a time of day.
-func numericMoment(b []byte, order DateOrder) (time.Time, bool) {
+// parseNumericDate parses a date of three numbers, optionally followed by a time of day.
+func parseNumericDate(b []byte, order DateOrder) (time.Time, bool) {
 	var n [3]int
 	var long [3]int
 	var sep byte
@@ -211,8 +211,8 @@ func parseClockTime(y, m, d int, b []byte) (time.Time, bool) {
 	return t, true
 }
 
-// HasOffset reports whether a time states its zone or UTC offset, as in 2024-01-31T12:00:00Z, 12:00 +0100 or 12:00 CET.
-func HasOffset(b []byte) bool {
+// HasZoneOrUTCOffset reports whether a time states its zone or UTC offset, as in 2024-01-31T12:00:00Z, 12:00 +0100 or 12:00 CET.
+func HasZoneOrUTCOffset(b []byte) bool {
 	b = bytes.TrimSpace(b)
 	at := bytes.LastIndexFunc(b, func(r rune) bool { return !unicode.IsLetter(r) }) + 1
 	if at < len(b) {

@@ -47,7 +47,7 @@ const surveyed = 300
 // sampleRecords splits the beginning of text into records, using dialect d. If the text is only a part of the file, its last
 // record is omitted.
 func sampleRecords(text []byte, whole bool, d Dialect, maxLine int) []sampledRecord {
-	s := &csvScanner{l: linesOf(text, maxLine), comma: d.Separator, quotes: d.Quotes, backslash: d.Backslash, spaces: d.Spaces}
+	s := &csvScanner{l: lineReaderForText(text, maxLine), comma: d.Separator, quotes: d.Quotes, backslash: d.Backslash, spaces: d.Spaces}
 	for range d.Skip {
 		if _, err := s.l.next(); err != nil && !errors.Is(err, errTooLong) {
 			return nil
@@ -120,14 +120,14 @@ func measureDialectFit(text []byte, whole bool, d Dialect, maxLine int) dialectF
 	if len(f.recs) == 0 {
 		return f
 	}
-	f.width = f.recs[f.top].width()
+	f.width = f.recs[f.top].fieldCount()
 	all, even := 0, 0
 	for _, r := range f.recs[f.top:] {
 		if r.filled == 0 {
 			continue
 		}
 		all++
-		even += boolToInt(!r.bad && len(r.fields) >= f.width && r.width() <= f.width)
+		even += boolToInt(!r.bad && len(r.fields) >= f.width && r.fieldCount() <= f.width)
 	}
 	if all > 0 {
 		f.even = 1000 * even / all
@@ -135,8 +135,8 @@ func measureDialectFit(text []byte, whole bool, d Dialect, maxLine int) dialectF
 	return f
 }
 
-// width returns the number of fields, not counting the empty ones that trailing separators produce.
-func (r sampledRecord) width() int {
+// fieldCount returns the number of fields, not counting the empty ones that trailing separators produce.
+func (r sampledRecord) fieldCount() int {
 	for n := len(r.fields); n > 0; n-- {
 		if strings.TrimSpace(r.fields[n-1]) != "" {
 			return n
@@ -151,7 +151,7 @@ func (f *dialectFit) firstTableRecord() int {
 	if f.width < 2 {
 		for i, r := range f.recs { // skip comments above a single column
 			if !r.comment {
-				if i > 0 && valueLike(firstField(r)) && !strings.HasPrefix(firstField(f.recs[i-1]), "# ") {
+				if i > 0 && isTypedValue(firstField(r)) && !strings.HasPrefix(firstField(f.recs[i-1]), "# ") {
 					return i - 1 // a line such as #id is a column name, not a comment
 				}
 				return i
@@ -167,7 +167,7 @@ func (f *dialectFit) firstTableRecord() int {
 		switch {
 		case r.filled == 0 || r.comment && (len(r.fields) != f.width || f.headerAt(i+1)) || r.filled == 1 && firstField(r) != "":
 			continue // a blank line, a comment or a title; it is skipped only if a header follows
-		case i+1 < len(f.recs) && r.filled < f.width && len(r.fields) != f.width && f.blankFollows(i):
+		case i+1 < len(f.recs) && r.filled < f.width && len(r.fields) != f.width && f.isFollowedByBlankLine(i):
 			continue
 		case f.isGroupHeader(i):
 			continue
@@ -184,18 +184,18 @@ func (f *dialectFit) firstTableRecord() int {
 		}
 	}
 	for _, cell := range f.recs[top].fields {
-		if valueLike(cell) {
+		if isTypedValue(cell) {
 			return 0 // this record is not a header, so the lines above it are short rows, not a title
 		}
 	}
 	return top
 }
 
-// mostlyValues reports whether at least half of record i's fields are numbers, times or booleans.
-func (f *dialectFit) mostlyValues(i int) bool {
+// hasMostlyTypedValues reports whether at least half of record i's fields are numbers, times or booleans.
+func (f *dialectFit) hasMostlyTypedValues(i int) bool {
 	n := 0
 	for _, cell := range f.recs[i].fields {
-		n += boolToInt(valueLike(cell))
+		n += boolToInt(isTypedValue(cell))
 	}
 	return 2*n >= len(f.recs[i].fields)
 }
@@ -206,7 +206,7 @@ func (f *dialectFit) isGroupHeader(i int) bool {
 		return false
 	}
 	for k, cell := range f.recs[i+1].fields {
-		if valueLike(cell) || noValue([]byte(cell)) || k < len(f.recs[i].fields) && valueLike(f.recs[i].fields[k]) {
+		if isTypedValue(cell) || isMissingValueMarker([]byte(cell)) || k < len(f.recs[i].fields) && isTypedValue(f.recs[i].fields[k]) {
 			return false
 		}
 	}
@@ -224,7 +224,7 @@ func (f *dialectFit) headerAt(i int) bool {
 			head = r.fields
 		default:
 			for k := range min(len(head), len(r.fields)) {
-				if valueLike(r.fields[k]) && !valueLike(head[k]) {
+				if isTypedValue(r.fields[k]) && !isTypedValue(head[k]) {
 					return true
 				}
 			}
@@ -234,8 +234,8 @@ func (f *dialectFit) headerAt(i int) bool {
 	return false
 }
 
-// blankFollows reports whether a blank line or an empty record occurs shortly after record i, before the table begins.
-func (f *dialectFit) blankFollows(i int) bool {
+// isFollowedByBlankLine reports whether a blank line or an empty record occurs shortly after record i, before the table begins.
+func (f *dialectFit) isFollowedByBlankLine(i int) bool {
 	for k := i + 1; k < len(f.recs) && k < i+20; k++ {
 		if len(f.recs[k].fields) == f.width && f.recs[k].filled > 1 && !f.recs[k].gap {
 			return false
@@ -254,8 +254,8 @@ func firstField(r sampledRecord) string {
 	return r.fields[0]
 }
 
-// valueLike reports whether cell is a number, a time or a boolean. Headers contain none of these.
-func valueLike(cell string) bool {
+// isTypedValue reports whether cell is a number, a time or a boolean. Headers contain none of these.
+func isTypedValue(cell string) bool {
 	var e typeEvidence
 	e.addText(bytes.TrimSpace([]byte(cell)))
 	return e.numbers+e.times+e.bools > 0
@@ -289,7 +289,7 @@ func chooseDialect(text []byte, whole bool, format Format, maxLine int) dialectF
 		return refineDialect(text, whole, best, maxLine)
 	}
 	// Try space-aligned columns, as some databases print them.
-	if f := measureDialectFit(text, whole, Dialect{Separator: ' '}, maxLine); f.even == 1000 && f.width > 2 && len(f.recs) > f.top+1 && f.headerAt(f.top) && (bytes.Contains(text, []byte("  ")) || f.mostlyValues(f.top+1)) {
+	if f := measureDialectFit(text, whole, Dialect{Separator: ' '}, maxLine); f.even == 1000 && f.width > 2 && len(f.recs) > f.top+1 && f.headerAt(f.top) && (bytes.Contains(text, []byte("  ")) || f.hasMostlyTypedValues(f.top+1)) {
 		return f
 	}
 	for _, sep := range []byte(separators) {
@@ -310,7 +310,7 @@ func chooseDialect(text []byte, whole bool, format Format, maxLine int) dialectF
 // unused columns that way.
 func (f *dialectFit) isPaddedSingleColumn() bool {
 	return len(f.recs) > 1 && len(f.recs[0].fields) > 1 && !slices.ContainsFunc(f.recs, func(r sampledRecord) bool {
-		return r.bad || len(r.fields) != len(f.recs[0].fields) || r.filled > 0 && r.width() > 1
+		return r.bad || len(r.fields) != len(f.recs[0].fields) || r.filled > 0 && r.fieldCount() > 1
 	})
 }
 
@@ -321,7 +321,7 @@ func refineDialect(text []byte, whole bool, f dialectFit, maxLine int) dialectFi
 		d := f.d
 		d.Quotes = true
 		// Enable quotes only if all of them are balanced, and they either improve the fit or enclose whole fields.
-		if g := measureDialectFit(text, whole, d, maxLine); !anyBad(g.recs) && (g.even > f.even || g.even == f.even && hasQuotedFields(f.recs)) {
+		if g := measureDialectFit(text, whole, d, maxLine); !hasMalformedRecord(g.recs) && (g.even > f.even || g.even == f.even && hasQuotedFields(f.recs)) {
 			f = g
 		}
 	}
@@ -330,7 +330,7 @@ func refineDialect(text []byte, whole bool, f dialectFit, maxLine int) dialectFi
 		d.Spaces = true
 		f = measureDialectFit(text, whole, d, maxLine)
 	}
-	if f.d.Quotes && anyBad(f.recs) && bytes.Contains(text, []byte(`\"`)) {
+	if f.d.Quotes && hasMalformedRecord(f.recs) && bytes.Contains(text, []byte(`\"`)) {
 		d := f.d
 		d.Backslash = true
 		if g := measureDialectFit(text, whole, d, maxLine); g.even > f.even {
@@ -350,7 +350,7 @@ func (f *dialectFit) hasShortRows() bool {
 		switch {
 		case r.filled == 0:
 			continue
-		case r.bad || r.width() > f.width || n < f.width && before+n == f.width+1:
+		case r.bad || r.fieldCount() > f.width || n < f.width && before+n == f.width+1:
 			return false
 		case n < f.width:
 			short, before = short+1, n
@@ -362,7 +362,7 @@ func (f *dialectFit) hasShortRows() bool {
 	return short > 1 && 20*short >= all
 }
 
-func anyBad(recs []sampledRecord) bool {
+func hasMalformedRecord(recs []sampledRecord) bool {
 	return slices.ContainsFunc(recs, func(r sampledRecord) bool { return r.bad })
 }
 

@@ -87,15 +87,15 @@ func (c charset) reader(r io.Reader) io.Reader {
 		r = transform.NewReader(r, c.enc.NewDecoder())
 	}
 	if c.cr {
-		r = crReader{r}
+		r = crToLFReader{r}
 	}
 	return r
 }
 
-// crReader replaces carriage returns with line feeds.
-type crReader struct{ r io.Reader }
+// crToLFReader replaces carriage returns with line feeds.
+type crToLFReader struct{ r io.Reader }
 
-func (r crReader) Read(p []byte) (int, error) {
+func (r crToLFReader) Read(p []byte) (int, error) {
 	n, err := r.r.Read(p)
 	for i, c := range p[:n] {
 		if c == '\r' {

@@ -92,7 +92,7 @@ func floorDiv(a, b int) int {
 	return a / b
 }
 
-// perSecond returns the number of units in a second. It returns 0 for nanoseconds, which cannot represent all years.
-func perSecond(u arrow.TimeUnit) int64 {
+// unitsPerSecond returns the number of units in a second. It returns 0 for nanoseconds, which cannot represent all years.
+func unitsPerSecond(u arrow.TimeUnit) int64 {
 	return map[arrow.TimeUnit]int64{arrow.Second: 1, arrow.Millisecond: 1000, arrow.Microsecond: 1_000_000}[u]
 }

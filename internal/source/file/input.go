@@ -30,14 +30,14 @@ func decompress(name string, r io.Reader, opts *Options) (io.Reader, error) {
 		case startsWith(br, "PK\x03\x04"), startsWith(br, "PK\x05\x06"):
 			return unzip(name, br, opts)
 		}
-		if err := checkUnsupported(name, br); err != nil {
+		if err := rejectUnsupportedFormat(name, br); err != nil {
 			return nil, err
 		}
 		return br, nil
 	}
 	z, err := gzip.NewReader(br)
 	if err != nil {
-		return nil, damagedError(name, "gzip", err)
+		return nil, damagedArchiveError(name, "gzip", err)
 	}
 	return &decompressor{name: name, kind: "gzip", r: z}, nil
 }
@@ -51,8 +51,8 @@ var unsupportedFormats = []struct{ magic, what, remedy string }{
 	{"\x04\x22\x4d\x18", "lz4 data", "decompress it with lz4 -d"},
 }
 
-// checkUnsupported returns an error if br begins with the signature of an unsupported format.
-func checkUnsupported(name string, br *bufio.Reader) error {
+// rejectUnsupportedFormat returns an error if br begins with the signature of an unsupported format.
+func rejectUnsupportedFormat(name string, br *bufio.Reader) error {
 	for _, p := range unsupportedFormats {
 		if startsWith(br, p.magic) {
 			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the file is " + p.what, Remedy: p.remedy + "; gzip, zstd and zip are read directly"}
@@ -72,7 +72,7 @@ func startsWith(br *bufio.Reader, with string) bool {
 	return true
 }
 
-func emptyError(name string) error {
+func emptyFileError(name string) error {
 	return &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the file is empty"}
 }
 
@@ -89,7 +89,7 @@ func randomAccessReader(name string, r io.Reader, opts *Options) (io.ReaderAt, i
 			n, _ := f.ReadAt(head, 0)
 			if n < 4 || string(head[:2]) != "\x1f\x8b" && string(head) != "\x28\xb5\x2f\xfd" && string(head) != "PK\x03\x04" {
 				if size == 0 {
-					return nil, 0, emptyError(name)
+					return nil, 0, emptyFileError(name)
 				}
 				return f, size, nil
 			}
@@ -110,13 +110,13 @@ func randomAccessReader(name string, r io.Reader, opts *Options) (io.ReaderAt, i
 		return nil, 0, &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("the file has more than %d bytes, and is compressed or not seekable", opts.MaxMemory), Remedy: "give it uncompressed, as a file"}
 	}
 	if len(b) == 0 {
-		return nil, 0, emptyError(name)
+		return nil, 0, emptyFileError(name)
 	}
 	return bytes.NewReader(b), int64(len(b)), nil
 }
 
-// lines reads UTF-8 text line by line.
-type lines struct {
+// lineReader reads UTF-8 text line by line.
+type lineReader struct {
 	r    *bufio.Reader
 	long []byte // buffer for a line that is longer than r's buffer
 	line int    // number of the last line read, from 1
@@ -125,22 +125,22 @@ type lines struct {
 
 var errTooLong = errors.New("line too long")
 
-func newLines(r io.Reader, limit int) *lines {
-	l := &lines{r: bufio.NewReaderSize(r, 256<<10), max: limit}
+func newLineReader(r io.Reader, limit int) *lineReader {
+	l := &lineReader{r: bufio.NewReaderSize(r, 256<<10), max: limit}
 	if mark, _ := l.r.Peek(3); bytes.Equal(mark, []byte("\xEF\xBB\xBF")) {
 		l.r.Discard(3) //nolint:errcheck // the bytes were peeked
 	}
 	return l
 }
 
-// linesOf returns a line reader for a text in memory.
-func linesOf(text []byte, limit int) *lines {
-	return &lines{r: bufio.NewReaderSize(bytes.NewReader(text), min(256<<10, len(text)+16)), max: limit}
+// lineReaderForText returns a line reader for a text in memory.
+func lineReaderForText(text []byte, limit int) *lineReader {
+	return &lineReader{r: bufio.NewReaderSize(bytes.NewReader(text), min(256<<10, len(text)+16)), max: limit}
 }
 
 // next returns the next line with its line ending, valid until the next call, or io.EOF. For a line longer than max
 // bytes, it returns errTooLong and only the beginning of the line.
-func (l *lines) next() ([]byte, error) {
+func (l *lineReader) next() ([]byte, error) {
 	b, err := l.r.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
 		l.long = append(l.long[:0], b...)
@@ -169,7 +169,7 @@ func (l *lines) next() ([]byte, error) {
 }
 
 // unread pushes text back to be read again. line is the number of the line that it begins in.
-func (l *lines) unread(text io.Reader, line int) {
+func (l *lineReader) unread(text io.Reader, line int) {
 	l.r = bufio.NewReaderSize(io.MultiReader(text, l.r), l.r.Size())
 	l.line = line - 1
 }

@@ -17,23 +17,23 @@ import (
 // null, or lists of numbers or strings. Blank lines are skipped.
 type jsonScanner struct {
 	name        string
-	l           *lines
+	l           *lineReader
 	raw         []byte
 	line        int
 	cols        []column
 	at          map[string]int
-	set         []bool          // whether the current record has a member for each column
-	next        int             // predicted column of the next member, assuming that members are in column order
-	skipUnknown bool            // whether members that are not columns are skipped; set for the records of a message broker
-	text        []byte          // buffer for unescaped strings
-	path        []byte          // dotted name of the current member, if it is in a nested object
-	items       [][]byte        // buffer for the items of a list
-	rules       *RecordRules    // nil unless Records.SetRules was called
-	skip        map[string]bool // names of members that are skipped, regardless of their value
-	inner       map[string]bool // names of objects that contain columns, such as a for the column a.b
-	layer       Layer           // the nested object that is being read, if the record wraps its columns in an envelope
-	nulls       int             // number of lines that were null, such as tombstones in a dump of a Kafka topic
-	outer       bool            // whether another object of the record's envelope will be read after the current one
+	set         []bool           // whether the current record has a member for each column
+	next        int              // predicted column of the next member, assuming that members are in column order
+	skipUnknown bool             // whether members that are not columns are skipped; set for the records of a message broker
+	text        []byte           // buffer for unescaped strings
+	path        []byte           // dotted name of the current member, if it is in a nested object
+	items       [][]byte         // buffer for the items of a list
+	rules       *JSONRecordRules // nil unless Records.SetRules was called
+	skip        map[string]bool  // names of members that are skipped, regardless of their value
+	inner       map[string]bool  // names of objects that contain columns, such as a for the column a.b
+	layer       Layer            // the nested object that is being read, if the record wraps its columns in an envelope
+	nulls       int              // number of lines that were null, such as tombstones in a dump of a Kafka topic
+	outer       bool             // whether another object of the record's envelope will be read after the current one
 
 	list   bool // whether the objects are in a list or span lines, instead of one per line
 	part   bool // whether the text is only the first part of a file
@@ -65,7 +65,7 @@ func (s *jsonScanner) scan() error {
 		return s.nextListObject()
 	}
 	for {
-		if err := scanLine(s.l, &s.raw, &s.line, 0); err != nil || s.raw[0] == '{' {
+		if err := scanNonCommentLine(s.l, &s.raw, &s.line, 0); err != nil || s.raw[0] == '{' {
 			return err
 		}
 		if string(bytes.TrimSpace(s.raw)) == "null" {
@@ -90,7 +90,7 @@ func (s *jsonScanner) bind(cols []column) error {
 	return nil
 }
 
-func (s *jsonScanner) observe(in *inference) *recordError {
+func (s *jsonScanner) observe(in *typeInference) *recordError {
 	type seen struct {
 		column int // index in the inference; -1 if the column is new
 		name   string
@@ -105,7 +105,7 @@ func (s *jsonScanner) observe(in *inference) *recordError {
 		}
 		columns, nameBytes = columns+1, nameBytes+len(name)
 		all = append(all, seen{-1, string(name), v})
-		return tooManyMembers(columns, nameBytes, at)
+		return checkMemberCount(columns, nameBytes, at)
 	})
 	if f != nil {
 		return f
@@ -147,8 +147,8 @@ const (
 	maxNames = 512 << 10 // all different names together, so that a topic's schema fits into one message
 )
 
-// tooManyMembers returns a fault if the members that were seen so far cannot all be columns.
-func tooManyMembers(n, nameBytes, at int) *recordError {
+// checkMemberCount returns a fault if the members that were seen so far cannot all be columns.
+func checkMemberCount(n, nameBytes, at int) *recordError {
 	switch {
 	case n > rows.MaxColumns:
 		return &recordError{at: at, fatal: true, what: fmt.Sprintf("the rows have more than %d different fields", rows.MaxColumns), remedy: "put wide features into lists"}
@@ -170,11 +170,11 @@ func (s *jsonScanner) fill(cells []cell) *recordError {
 		cells[i].reset()
 		cells[i].null = true
 	}
-	return s.fillMissing(cells)
+	return s.parseIntoNullCells(cells)
 }
 
-// fillMissing parses the current JSON object, and stores its values in those cells that are still null.
-func (s *jsonScanner) fillMissing(cells []cell) *recordError {
+// parseIntoNullCells parses the current JSON object, and stores its values in those cells that are still null.
+func (s *jsonScanner) parseIntoNullCells(cells []cell) *recordError {
 	clear(s.set)
 	s.next = 0
 	return s.forEachRecordMember(func(name []byte, at int, v jsonValue) *recordError {
@@ -184,7 +184,7 @@ func (s *jsonScanner) fillMissing(cells []cell) *recordError {
 		}
 		s.next = i + 1
 		if !ok && s.inner[unsafeString(name)] {
-			if v.kind == jsonNull || s.outer || s.rules.unusedWithin(s.cols, name) {
+			if v.kind == jsonNull || s.outer || s.rules.isObjectUnused(s.cols, name) {
 				return nil // all columns within the object are missing
 			}
 			return &recordError{at: v.at, what: fmt.Sprintf("field %s: object expected, found %s", quoteTruncated(name), v.kind)}
@@ -204,13 +204,13 @@ func (s *jsonScanner) fillMissing(cells []cell) *recordError {
 			return &recordError{at: at, what: fmt.Sprintf("field %s appears twice", quoteTruncated(name))}
 		}
 		s.set[i] = true
-		if !cells[i].null || v.kind == jsonNull || v.kind == jsonString && s.missing(&s.cols[i], v.text) || s.rules.isMarker(i, v.text) {
+		if !cells[i].null || v.kind == jsonNull || v.kind == jsonString && s.isMissingValue(&s.cols[i], v.text) || s.rules.isMarker(i, v.text) {
 			return nil
 		}
 		switch what := s.value(&s.cols[i], v, &cells[i]); {
 		case what == "":
 			cells[i].null = false
-		case s.rules.unused(i):
+		case s.rules.isColumnUnused(i):
 			cells[i].reset()
 			cells[i].null = true
 		default:
@@ -220,9 +220,9 @@ func (s *jsonScanner) fillMissing(cells []cell) *recordError {
 	})
 }
 
-// missing reports whether a string stands for a missing value. As in CSV, these are the empty string, and words such as
+// isMissingValue reports whether a string stands for a missing value. As in CSV, these are the empty string, and words such as
 // NA in a column that is not text.
-func (s *jsonScanner) missing(col *column, text []byte) bool {
+func (s *jsonScanner) isMissingValue(col *column, text []byte) bool {
 	if s.skipUnknown && (s.rules == nil || isText(col.typ)) {
 		return false
 	}
@@ -395,7 +395,7 @@ func (s *jsonScanner) members(p *jsonParser, within int, f func(name []byte, at 
 		switch object := p.i < len(p.b) && p.b[p.i] == '{'; {
 		case len(s.skip) > 0 && s.skip[unsafeString(name)] || s.skipUnknown && !s.isKnownColumn(name) && !s.inner[unsafeString(name)]:
 			bad = p.skip()
-		case !s.skipUnknown && unsafeString(name) == "schema.fields" && s.connectFields(p):
+		case !s.skipUnknown && unsafeString(name) == "schema.fields" && s.atKafkaConnectFields(p):
 			bad = p.skip()
 		case s.layer.Convert[unsafeString(name)] != nil:
 			bad = s.parseAndConvert(p, name, at, f)

@@ -21,12 +21,12 @@ func isNotJSONLines(text []byte) bool {
 
 // hasConcatenatedObjects reports whether another object follows the one with which a line begins.
 func hasConcatenatedObjects(line []byte) bool {
-	rest := bytes.TrimSpace(line[objectEnd(line):])
+	rest := bytes.TrimSpace(line[jsonObjectEnd(line):])
 	return len(rest) > 0 && rest[0] == '{'
 }
 
-// objectEnd returns the position after the object with which text begins, or the length of text if it is not closed.
-func objectEnd(text []byte) int {
+// jsonObjectEnd returns the position after the object with which text begins, or the length of text if it is not closed.
+func jsonObjectEnd(text []byte) int {
 	depth, quoted := 0, false
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {
@@ -49,7 +49,7 @@ func objectEnd(text []byte) int {
 func CountRows(text []byte, format Format) (n int) {
 	if format == JSONL {
 		for at := bytes.IndexByte(text, '{'); at >= 0; at = bytes.IndexByte(text, '{') {
-			text, n = text[at+objectEnd(text[at:]):], n+1
+			text, n = text[at+jsonObjectEnd(text[at:]):], n+1
 		}
 		return n
 	}

@@ -63,7 +63,7 @@ func (s *jsonScanner) parseAndConvert(p *jsonParser, name []byte, at int, f func
 	text := bytes.TrimSpace(p.b[from:p.i])
 	if string(text) != "null" {
 		var err error
-		if text, err = s.layer.Convert[unsafeString(name)](text); err != nil && s.rules.unused(s.at[unsafeString(name)]) {
+		if text, err = s.layer.Convert[unsafeString(name)](text); err != nil && s.rules.isColumnUnused(s.at[unsafeString(name)]) {
 			return nil
 		} else if err != nil {
 			return &recordError{at: from, what: fmt.Sprintf("field %s: %v", quoteTruncated(name), err)}
@@ -78,19 +78,19 @@ func (s *jsonScanner) parseAndConvert(p *jsonParser, name []byte, at int, f func
 	return f(name, at, v)
 }
 
-// connectFields reports whether p is at the list of field descriptions that Kafka Connect writes with each payload.
-func (s *jsonScanner) connectFields(p *jsonParser) bool {
+// atKafkaConnectFields reports whether p is at the list of field descriptions that Kafka Connect writes with each payload.
+func (s *jsonScanner) atKafkaConnectFields(p *jsonParser) bool {
 	ahead := *p
 	list := ahead.accept('[')
 	ahead.skipSpace()
 	return list && ahead.accept('{') && bytes.Contains(s.raw, []byte(`"payload"`))
 }
 
-// settleObjects removes the columns that were null in some rows and are objects in the others.
+// dropNullObjectColumns removes the columns that were null in some rows and are objects in the others.
 //
 // A dump of change records often begins with many inserts, whose "before" is null. If the file has more rows than the
 // sample, the columns of "after" are therefore also expected in "before".
-func (in *inference) settleObjects(rowsFollow bool) {
+func (in *typeInference) dropNullObjectColumns(rowsFollow bool) {
 	objects := map[string]bool{}
 	for _, name := range in.names {
 		for k := range len(name) {
@@ -129,9 +129,9 @@ func (in *inference) settleObjects(rowsFollow bool) {
 	}
 }
 
-// leaveOut removes the members that cannot be columns from the inference, unless they were given a type. The scanner
+// dropUnsupportedMembers removes the members that cannot be columns from the inference, unless they were given a type. The scanner
 // then skips them.
-func (d *Detection) leaveOut(in *inference, opts *Options) {
+func (d *Detection) dropUnsupportedMembers(in *typeInference, opts *Options) {
 	var names []string
 	var cols []typeEvidence
 	for i, name := range in.names {

@@ -8,11 +8,11 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// OpenExact reads machine-written JSON or CSV into a known schema. It infers nothing, which makes it many times faster
+// OpenWithKnownSchema reads machine-written JSON or CSV into a known schema. It infers nothing, which makes it many times faster
 // than OpenRows on a short text. The text must be UTF-8. CSV must be comma-separated with a header in its first line.
 // Numbers must use a decimal point, and dates must begin with the year. Any other input, or a column that the schema
-// lacks, makes OpenExact or Next fail. OpenRows may still be able to read such a text.
-func OpenExact(name string, text []byte, format Format, schema *arrow.Schema) (Rows, error) {
+// lacks, makes OpenWithKnownSchema or Next fail. OpenRows may still be able to read such a text.
+func OpenWithKnownSchema(name string, text []byte, format Format, schema *arrow.Schema) (Rows, error) {
 	opts := Options{Format: format, Schema: schema}
 	if err := opts.validate(name); err != nil {
 		return nil, err
@@ -33,7 +33,7 @@ func OpenExact(name string, text []byte, format Format, schema *arrow.Schema) (R
 			return nil, err
 		}
 	}
-	t := &textRows{name: name, opts: opts, decision: d, lines: linesOf(text, opts.MaxLine)}
+	t := &textRows{name: name, opts: opts, decision: d, lines: lineReaderForText(text, opts.MaxLine)}
 	if err := t.begin(); err != nil {
 		return nil, err
 	}
@@ -49,8 +49,8 @@ func isPlainCSV(text []byte) bool {
 		len(bytes.Trim(first, "-–—, \t\r")) > 0
 }
 
-// exactParser is like parserOf, but accepts only numbers and times that are unambiguous without looking at other rows.
-func exactParser(t arrow.DataType, r parseSettings) parseFunc {
+// strictParserForType is like parserOf, but accepts only numbers and times that are unambiguous without looking at other rows.
+func strictParserForType(t arrow.DataType, r parseSettings) parseFunc {
 	r.exact = false
 	parse, plain := parserOf(t, r), hasOnlyNumberChars
 	switch id := t.ID(); {

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// OpenExact reads machine-written text. Whenever it succeeds, it returns the same rows as OpenRows.
+// OpenWithKnownSchema reads machine-written text. Whenever it succeeds, it returns the same rows as OpenRows.
 func TestExactAgreesWithInference(t *testing.T) {
 	schema := arrow.NewSchema([]arrow.Field{
 		{Name: "n", Type: arrow.PrimitiveTypes.Int64, Nullable: true}, {Name: "x", Type: arrow.PrimitiveTypes.Float64, Nullable: true},
@@ -45,7 +45,7 @@ func TestExactAgreesWithInference(t *testing.T) {
 			defer rs.Close()
 			return all(rs, 100)
 		}
-		got, err := read(OpenExact("t", []byte(text), format, schema))
+		got, err := read(OpenWithKnownSchema("t", []byte(text), format, schema))
 		if err != nil && odd {
 			return
 		}

@@ -20,7 +20,7 @@ var svmSchema = arrow.NewSchema([]arrow.Field{
 // svmScanner reads "label index:value … # comment" lines. It skips blank lines and comment lines.
 type svmScanner struct {
 	name string
-	l    *lines
+	l    *lineReader
 	raw  []byte
 	line int
 }
@@ -40,10 +40,10 @@ func (s *svmScanner) columns() []string { return nil }
 
 func (s *svmScanner) record() ([]byte, int) { return s.raw, s.line }
 
-func (s *svmScanner) scan() error { return scanLine(s.l, &s.raw, &s.line, '#') }
+func (s *svmScanner) scan() error { return scanNonCommentLine(s.l, &s.raw, &s.line, '#') }
 
-// scanLine reads the next line that is not blank and does not begin with comment.
-func scanLine(l *lines, raw *[]byte, line *int, comment byte) error {
+// scanNonCommentLine reads the next line that is not blank and does not begin with comment.
+func scanNonCommentLine(l *lineReader, raw *[]byte, line *int, comment byte) error {
 	for {
 		b, err := l.next()
 		*line = l.line
@@ -63,7 +63,7 @@ func scanLine(l *lines, raw *[]byte, line *int, comment byte) error {
 	}
 }
 
-func (s *svmScanner) observe(in *inference) *recordError {
+func (s *svmScanner) observe(in *typeInference) *recordError {
 	in.rows++
 	for _, f := range svmSchema.Fields() {
 		in.addTypedValue(in.column(f.Name), f.Type)

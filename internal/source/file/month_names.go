@@ -30,9 +30,9 @@ var months = []struct {
 // fillerWords lists words that are ignored in dates. The function weekday recognizes day names, which are also ignored.
 const fillerWords = " de of den le at um, the "
 
-// parseNamedMonth parses a date with a month name, such as 5. Januar 2024, Mar 17, 2024 6:00 PM or 05-JAN-24 10.30.00
+// parseDateWithMonthName parses a date with a month name, such as 5. Januar 2024, Mar 17, 2024 6:00 PM or 05-JAN-24 10.30.00
 // AM.
-func parseNamedMonth(b []byte) (time.Time, bool) {
+func parseDateWithMonthName(b []byte) (time.Time, bool) {
 	no := time.Time{}
 	var y, m, d int
 	for len(b) > 0 {
@@ -47,7 +47,7 @@ func parseNamedMonth(b []byte) (time.Time, bool) {
 				digits++
 			}
 			if m > 0 && d > 0 && y > 0 { // the date is complete, so the rest is the time of day
-				return timeOfDay(y, m, d, b)
+				return parseTimeAfterDate(y, m, d, b)
 			}
 			switch {
 			case digits == 4 && y == 0:
@@ -70,7 +70,7 @@ func parseNamedMonth(b []byte) (time.Time, bool) {
 				n++
 			}
 			word := strings.ToLower(string(b[:n]))
-			if n == 0 || !isMonth(word, &m) && !strings.Contains(fillerWords, " "+word+" ") && !weekday(word) {
+			if n == 0 || !parseMonthName(word, &m) && !strings.Contains(fillerWords, " "+word+" ") && !isWeekdayName(word) {
 				return no, false
 			}
 			b = b[n:]
@@ -82,8 +82,8 @@ func parseNamedMonth(b []byte) (time.Time, bool) {
 	return time.Date(y, time.Month(m), d, 0, 0, 0, 0, time.UTC), true
 }
 
-// isMonth reports whether word names a month, and stores the month in *m. It returns false if *m is already set.
-func isMonth(word string, m *int) bool {
+// parseMonthName reports whether word names a month, and stores the month in *m. It returns false if *m is already set.
+func parseMonthName(word string, m *int) bool {
 	for _, n := range months {
 		if *m == 0 && strings.HasPrefix(word, n.begins) && len(word) <= 10 {
 			*m = int(n.month)
@@ -93,7 +93,7 @@ func isMonth(word string, m *int) bool {
 	return false
 }
 
-func weekday(word string) bool {
+func isWeekdayName(word string) bool {
 	switch word {
 	case "mon", "tue", "wed", "thu", "fri", "sat", "sun", "mo", "di", "mi", "do", "fr", "sa", "so", "lun", "mar", "mer", "jeu", "ven", "sam", "dim",
 		"monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday",
@@ -104,8 +104,8 @@ func weekday(word string) bool {
 	return false
 }
 
-// timeOfDay parses the time after a date with a month name. It accepts dots in place of colons, as Oracle writes them.
-func timeOfDay(y, m, d int, b []byte) (time.Time, bool) {
+// parseTimeAfterDate parses the time after a date with a month name. It accepts dots in place of colons, as Oracle writes them.
+func parseTimeAfterDate(y, m, d int, b []byte) (time.Time, bool) {
 	if d > daysInMonth(y, m) {
 		return time.Time{}, false
 	}

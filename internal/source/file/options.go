@@ -95,7 +95,7 @@ type Options struct {
 	Names []string
 	// Columns lists the columns that the user has declared. They take precedence over Types. Each must exist in the
 	// file, except in JSON, where a column may first appear in later rows.
-	Columns []ColumnType
+	Columns []DeclaredColumnType
 	// MixedTimesAsText reads a column as text if some of its times state their offset from UTC and others do not. Only a
 	// reader that knows the zone can interpret them.
 	MixedTimesAsText bool
@@ -118,21 +118,21 @@ type Options struct {
 	MaxMemory int64
 	// Parquet opens Parquet files; nil means that this program does not read them. See
 	// package file/parquet.
-	Parquet Opener
+	Parquet RandomAccessOpener
 	// Workbook reads Excel workbooks; nil means that this program does not support them. Sheet names the sheet to read;
 	// "" selects the first one that contains a table.
 	Workbook WorkbookReader
 	Sheet    string
 	// Spool, if set, keeps the rows of a text or Parquet file, so that opening the file again does not parse it again.
-	Spool *Spool
+	Spool *ParsedRowSpool
 	// Mem allocates the arrays that Arrow builds; nil means the Go heap.
 	Mem memory.Allocator
 
 	stored map[string]bool // the columns in Types that have their type from AddTopicTypes
 }
 
-// Opener opens a file in a format that needs random access. name is used in messages.
-type Opener func(name string, r io.ReaderAt, size int64, opts Options) (Rows, error)
+// RandomAccessOpener opens a file in a format that needs random access. name is used in messages.
+type RandomAccessOpener func(name string, r io.ReaderAt, size int64, opts Options) (Rows, error)
 
 // BadRow is a malformed row that was skipped.
 type BadRow struct {
@@ -176,7 +176,7 @@ func (o *Options) AddTopicTypes(topic *arrow.Schema) {
 // hasDeclaredType reports whether the user has chosen the type of a column.
 func (o *Options) hasDeclaredType(name string) bool {
 	if o.stored[name] {
-		return slices.ContainsFunc(o.Columns, func(c ColumnType) bool { return c.Name == name && c.Type != nil })
+		return slices.ContainsFunc(o.Columns, func(c DeclaredColumnType) bool { return c.Name == name && c.Type != nil })
 	}
 	return o.specifiedType(name) != nil
 }
@@ -252,7 +252,7 @@ func OpenRows(name string, r io.Reader, opts Options) (Rows, error) {
 		}
 		rs, err := opts.Parquet(name, at, size, opts)
 		if b, ok := rs.(*batchRows); ok {
-			b.spooling = opts.Spool.open(name, regularFile(r), b.settings(), opts.Mem)
+			b.spooling = opts.Spool.openSession(name, regularFile(r), b.settings(), opts.Mem)
 		}
 		return rs, err
 	}

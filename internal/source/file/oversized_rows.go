@@ -18,7 +18,7 @@ func SplitAroundOversized(name string, c Chunk, limit int, fits func(Chunk) erro
 		return fits(c)
 	}
 	for at := int64(0); at < n; {
-		large, size, err := nextLarge(c, at, n, limit)
+		large, size, err := nextOversizedRow(c, at, n, limit)
 		if err != nil {
 			return err
 		}
@@ -44,9 +44,9 @@ func SplitAroundOversized(name string, c Chunk, limit int, fits func(Chunk) erro
 	return nil
 }
 
-// nextLarge returns the first row in [lo, hi) that takes more than limit bytes, and its size. It returns hi if there is
+// nextOversizedRow returns the first row in [lo, hi) that takes more than limit bytes, and its size. It returns hi if there is
 // none.
-func nextLarge(c Chunk, lo, hi int64, limit int) (row int64, size int, err error) {
+func nextOversizedRow(c Chunk, lo, hi int64, limit int) (row int64, size int, err error) {
 	part := c.Rows.NewSlice(lo, hi)
 	defer part.Release()
 	if rows.Size(part) <= limit {
@@ -54,10 +54,10 @@ func nextLarge(c Chunk, lo, hi int64, limit int) (row int64, size int, err error
 	}
 	if hi-lo > 1 {
 		mid := lo + (hi-lo)/2
-		if row, size, err = nextLarge(c, lo, mid, limit); err != nil || row < mid {
+		if row, size, err = nextOversizedRow(c, lo, mid, limit); err != nil || row < mid {
 			return row, size, err
 		}
-		return nextLarge(c, mid, hi, limit)
+		return nextOversizedRow(c, mid, hi, limit)
 	}
 	if size = rows.Size(part); size > 64*limit { // rows.Size may overestimate, but never by a factor of 64
 		return lo, size, nil

@@ -24,15 +24,15 @@ const (
 // parallelParser cuts the text of a file into blocks, and returns their rows in order.
 type parallelParser struct {
 	t       *textRows
-	parsers int      // number of blocks that are parsed at once
-	lines   int      // number of lines per block
-	running []*block // blocks that were cut and not yet returned, oldest first
-	free    []*block
+	parsers int          // number of blocks that are parsed at once
+	lines   int          // number of lines per block
+	running []*lineBlock // blocks that were cut and not yet returned, oldest first
+	free    []*lineBlock
 	end     error // error that ended the cutting, such as io.EOF; nil while more text may follow
 }
 
-// A block is a run of lines and its parser. Its goroutine owns it until done is closed.
-type block struct {
+// A lineBlock is a run of lines and its parser. Its goroutine owns it until done is closed.
+type lineBlock struct {
 	text   []byte
 	after  int  // number of the line before the block
 	broken bool // whether the text ends within a line that is too long, or at a read error
@@ -42,7 +42,7 @@ type block struct {
 	usable bool  // whether all records are valid, and the rows do not depend on the text that follows
 }
 
-func newBlocks(t *textRows) *parallelParser {
+func newParallelParser(t *textRows) *parallelParser {
 	return &parallelParser{t: t, parsers: min(runtime.GOMAXPROCS(0), maxParsers), lines: blockLines}
 }
 
@@ -59,7 +59,7 @@ func (s *parallelParser) next() (Chunk, error) {
 		b := s.running[0]
 		<-b.done
 		if !b.usable {
-			s.giveBack()
+			s.fallBackToSequential()
 			return Chunk{}, io.EOF
 		}
 		s.running, s.free = s.running[1:], append(s.free, b)
@@ -70,7 +70,7 @@ func (s *parallelParser) next() (Chunk, error) {
 }
 
 // numberRows completes a block's chunk with the index of its first row and with the running hashes.
-func (s *parallelParser) numberRows(b *block) Chunk {
+func (s *parallelParser) numberRows(b *lineBlock) Chunk {
 	t, c := s.t, b.chunk
 	c.First = t.index
 	t.index += c.Rows.NumRows()
@@ -78,7 +78,7 @@ func (s *parallelParser) numberRows(b *block) Chunk {
 		c.Sums = make([]uint64, len(kept.ends))
 		from := 0
 		for i, end := range kept.ends {
-			t.addToSum(kept.text[from:end])
+			t.hashRecord(kept.text[from:end])
 			c.Sums[i], from = t.sum, end
 		}
 	}
@@ -87,11 +87,11 @@ func (s *parallelParser) numberRows(b *block) Chunk {
 
 // startNextBlock cuts the next block, and begins to parse it.
 func (s *parallelParser) startNextBlock() {
-	var b *block
+	var b *lineBlock
 	if n := len(s.free); n > 0 {
 		b, s.free = s.free[n-1], s.free[:n-1]
 	} else {
-		b = &block{parser: s.t.newBlockParser()}
+		b = &lineBlock{parser: s.t.newBlockParser()}
 	}
 	s.readBlock(b)
 	b.done = make(chan struct{})
@@ -101,7 +101,7 @@ func (s *parallelParser) startNextBlock() {
 
 // readBlock reads the next lines into b. In a file with quoted fields it ends the block after an even number of quotes if it
 // can, because a line is then most likely the last one of its record.
-func (s *parallelParser) readBlock(b *block) {
+func (s *parallelParser) readBlock(b *lineBlock) {
 	l, dialect := s.t.lines, s.t.decision.Dialect
 	b.text, b.after, b.broken = b.text[:0], l.line, false
 	quotes, counted := 0, 0
@@ -130,7 +130,7 @@ func (s *parallelParser) readBlock(b *block) {
 }
 
 // parse parses the block's text, and closes b.done.
-func (b *block) parse() {
+func (b *lineBlock) parse() {
 	defer close(b.done)
 	b.chunk, b.usable = Chunk{}, false
 	if b.broken {
@@ -148,8 +148,8 @@ func (b *block) parse() {
 	b.usable = (err == nil || err == io.EOF) && !p.ready && p.emptyRows == 0
 }
 
-// giveBack returns the text of all running blocks to the sequential parser.
-func (s *parallelParser) giveBack() {
+// fallBackToSequential returns the text of all running blocks to the sequential parser.
+func (s *parallelParser) fallBackToSequential() {
 	l := s.t.lines
 	var texts []io.Reader
 	for _, b := range s.running {
@@ -180,8 +180,8 @@ func (s *parallelParser) close() {
 	s.running, s.free = nil, nil
 }
 
-// keptRecords holds the raw records of a block, which are hashed later in the order of the file.
-type keptRecords struct {
+// recordsToHash holds the raw records of a block, which are hashed later in the order of the file.
+type recordsToHash struct {
 	text []byte
 	ends []int
 }
@@ -191,9 +191,9 @@ func (t *textRows) newBlockParser() *textRows {
 	p := &textRows{name: t.name, opts: t.opts, decision: t.decision, schema: t.schema, cols: t.cols, cells: make([]cell, len(t.cols))}
 	p.opts.Bad, p.opts.Widen, p.opts.Sums = nil, false, false
 	if t.opts.Sums {
-		p.kept = &keptRecords{}
+		p.kept = &recordsToHash{}
 	}
-	p.lines = &lines{r: bufio.NewReaderSize(nil, 64<<10), max: t.lines.max}
+	p.lines = &lineReader{r: bufio.NewReaderSize(nil, 64<<10), max: t.lines.max}
 	p.sc = t.decision.scanner(t.name, p.lines, &p.opts)
 	if csv, ok := t.sc.(*csvScanner); ok {
 		own := p.sc.(*csvScanner)

@@ -27,7 +27,7 @@ func (d *Detection) excludeTotalsRow(name string, text []byte, opts *Options) {
 	if word == "" || !strings.Contains(totalWords, "|"+word+"|") {
 		return
 	}
-	sc := d.newCSVScanner(name, linesOf(text, opts.MaxLine), opts)
+	sc := d.newCSVScanner(name, lineReaderForText(text, opts.MaxLine), opts)
 	if sc.begin() != nil {
 		return
 	}
@@ -36,7 +36,7 @@ func (d *Detection) excludeTotalsRow(name string, text []byte, opts *Options) {
 	sums := make([]float64, len(d.names))
 	value := func(i int, s string) (float64, bool) {
 		var buf [48]byte
-		p, _, ok := plainNumber(buf[:0], []byte(s), d.readings[i].mark)
+		p, _, ok := appendPlainNumber(buf[:0], []byte(s), d.readings[i].mark)
 		v, err := strconv.ParseFloat(string(p), 64)
 		return v, ok && err == nil
 	}

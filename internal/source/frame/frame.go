@@ -97,7 +97,7 @@ func parse(b []byte) (f Frame, err error) {
 	}
 	f.Key = string(b[headerSize : headerSize+n])
 	if f.Key != "" {
-		if _, _, err := source.ParseKey(f.Key); err != nil {
+		if _, _, err := source.SplitAppendKey(f.Key); err != nil {
 			return f, err
 		}
 	}

@@ -38,7 +38,7 @@ func (p *partition) acquireProducer(ctx context.Context) (prod *kgo.Client, fres
 		kgo.ProduceRequestTimeout(s.cfg.AttemptTimeout),
 	}
 	if p.t.id == (topicID{}) {
-		opts = append(opts, beforeIDs())
+		opts = append(opts, protocolsWithoutTopicIDs())
 	}
 	c, err := newClient(&s.cfg, s.secure, opts...)
 	if err != nil {
@@ -48,7 +48,7 @@ func (p *partition) acquireProducer(ctx context.Context) (prod *kgo.Client, fres
 	defer cancel()
 	if _, _, err := c.ProducerID(actx); err != nil {
 		c.Close()
-		return nil, false, wrap(err, "append to %v", p)
+		return nil, false, wrapError(err, "append to %v", p)
 	}
 	if err := s.checkOpen(); err != nil {
 		c.Close()
@@ -105,12 +105,12 @@ func (p *partition) runAsSoleWriter(ctx context.Context, f func(prod *kgo.Client
 	case <-p.turn:
 		defer func() { p.turn <- struct{}{} }()
 	case <-ctx.Done():
-		return wrap(ctx.Err(), "append to %v", p)
+		return wrapError(ctx.Err(), "append to %v", p)
 	}
 	for wait := (retry.Backoff{First: 5 * time.Millisecond, Most: time.Second}); ; {
 		err := p.t.checkExists(ctx)
 		if err == nil {
-			err = p.tryLead(ctx, f)
+			err = p.tryAsSoleWriter(ctx, f)
 		}
 		if err == nil || ctx.Err() == nil && !isTransient(err) && !isFenced(err) {
 			return err
@@ -121,7 +121,7 @@ func (p *partition) runAsSoleWriter(ctx context.Context, f func(prod *kgo.Client
 	}
 }
 
-func (p *partition) tryLead(ctx context.Context, f func(prod *kgo.Client) error) error {
+func (p *partition) tryAsSoleWriter(ctx context.Context, f func(prod *kgo.Client) error) error {
 	prod, fresh, err := p.acquireProducer(ctx)
 	if err != nil {
 		return err
@@ -161,7 +161,7 @@ func isFenced(err error) bool {
 
 // withLock calls f while holding the index's lock, without refreshing the index. The caller must be the partition's
 // only writer (see the method partition.runAsSoleWriter), so the index is already current.
-func (x *index) withLock(ctx context.Context, f func() error) error {
+func (x *partitionIndex) withLock(ctx context.Context, f func() error) error {
 	select {
 	case <-x.busy:
 		defer func() { x.busy <- struct{}{} }()
@@ -182,9 +182,9 @@ func (t *arrowTopic) Append(ctx context.Context, p int, rs arrow.RecordBatch, ke
 	return t.append(ctx, p, rs, key, "")
 }
 
-// AppendWrite implements source.WriteAppender. If w would make the message too large, the rows are stored without w.
+// AppendWrite implements source.WriteHeaderAppender. If w would make the message too large, the rows are stored without w.
 func (t *arrowTopic) AppendWrite(ctx context.Context, p int, rs arrow.RecordBatch, key string, w source.Write) (tidemill.Range, error) {
-	write, err := source.EncodeWrite(w, rs.NumRows())
+	write, err := source.EncodeWriteHeader(w, rs.NumRows())
 	if err != nil {
 		return tidemill.Range{}, fmt.Errorf("append to topic %q: %w", t.name, err)
 	}
@@ -198,7 +198,7 @@ func (t *arrowTopic) append(ctx context.Context, p int, rs arrow.RecordBatch, ke
 		return tidemill.Range{}, err
 	}
 	a := &pendingAppend{p: part, mark: t.s.cfg.Rand(), write: write}
-	if a.key, err = source.AppendKey(key); err != nil {
+	if a.key, err = source.ParseAppendKey(key); err != nil {
 		return tidemill.Range{}, err
 	}
 	if rs.NumRows() > 0 {
@@ -218,7 +218,7 @@ func (t *arrowTopic) append(ctx context.Context, p int, rs arrow.RecordBatch, ke
 		err = part.runAsSoleWriter(ctx, try)
 	}
 	if err != nil {
-		return tidemill.Range{}, wrap(err, "append to %v", part)
+		return tidemill.Range{}, wrapError(err, "append to %v", part)
 	}
 	return got, nil
 }
@@ -251,8 +251,8 @@ func (a *pendingAppend) encode(ctx context.Context, rs arrow.RecordBatch) error 
 	}
 	defer fit.Release()
 	a.rows = fit.NumRows()
-	header := frame.New(frame.Frame{Rows: a.rows, Fingerprint: print, Mark: a.mark, Key: a.key.Stored()})
-	a.data, err = rows.AppendWithin(header, MaxAppendBytes, fit, t.s.cfg.Mem)
+	header := frame.New(frame.Frame{Rows: a.rows, Fingerprint: print, Mark: a.mark, Key: a.key.StoredForm()})
+	a.data, err = rows.AppendEncodedWithLimit(header, MaxAppendBytes, fit, t.s.cfg.Mem)
 	if err != nil {
 		return fmt.Errorf("append to %v: %w", a.p, err)
 	}
@@ -264,7 +264,7 @@ func (a *pendingAppend) encode(ctx context.Context, rs arrow.RecordBatch) error 
 func (a *pendingAppend) tryStore(ctx context.Context, prod *kgo.Client) (tidemill.Range, error) {
 	x := a.p.index
 	var next int64
-	var last lastKey
+	var last lastKeyedAppend
 	var keyed bool
 	err := x.withLock(ctx, func() error {
 		next = x.next
@@ -284,7 +284,7 @@ func (a *pendingAppend) tryStore(ctx context.Context, prod *kgo.Client) (tidemil
 		}
 		return r, err
 	}
-	if r, ok, err := a.findStored(ctx, next); ok || err != nil {
+	if r, ok, err := a.findCommittedAttempt(ctx, next); ok || err != nil {
 		return r, err
 	}
 	if err := a.key.CheckFollows(a.p.t.name, a.p.p, last.Number); err != nil {
@@ -314,9 +314,9 @@ func (a *pendingAppend) tryStore(ctx context.Context, prod *kgo.Client) (tidemil
 	return r, x.withLock(context.WithoutCancel(ctx), func() error { return x.apply(entry) })
 }
 
-// findStored checks whether an unacknowledged try of this append was committed. The transactional id has been taken
+// findCommittedAttempt checks whether an unacknowledged try of this append was committed. The transactional id has been taken
 // again since, so no earlier try can still commit.
-func (a *pendingAppend) findStored(ctx context.Context, next int64) (tidemill.Range, bool, error) {
+func (a *pendingAppend) findCommittedAttempt(ctx context.Context, next int64) (tidemill.Range, bool, error) {
 	for _, at := range a.unacknowledged {
 		if at >= next {
 			continue // nothing was stored at that offset
@@ -348,7 +348,7 @@ func (a *pendingAppend) findStored(ctx context.Context, next int64) (tidemill.Ra
 // offsetsForKey returns the offsets at which an earlier append with this key stored its rows. The argument last describes the
 // newest append with the same key prefix, and the key's number must not exceed its number. For an older key, offsetsForKey
 // scans the log from the beginning.
-func (p *partition) offsetsForKey(ctx context.Context, last lastKey, key source.Key) (tidemill.Range, error) {
+func (p *partition) offsetsForKey(ctx context.Context, last lastKeyedAppend, key source.Key) (tidemill.Range, error) {
 	if key.Number == last.Number {
 		return last.Rows, nil
 	}
@@ -365,7 +365,7 @@ func (p *partition) offsetsForKey(ctx context.Context, last lastKey, key source.
 		if f.Key == "" {
 			return true
 		}
-		pre, n, err := source.ParseKey(f.Key)
+		pre, n, err := source.SplitAppendKey(f.Key)
 		if err != nil || pre != key.Prefix {
 			return true
 		}
@@ -379,9 +379,9 @@ func (p *partition) offsetsForKey(ctx context.Context, last lastKey, key source.
 	case err != nil || found:
 		return got, err
 	case first != 0 && !older:
-		return got, fmt.Errorf("%v: key %q was appended before %q, and the older rows have been dropped: %w", p, key.Stored(), source.FormatKey(key.Prefix, last.Number), tidemill.ErrExists)
+		return got, fmt.Errorf("%v: key %q was appended before %q, and the older rows have been dropped: %w", p, key.StoredForm(), source.FormatAppendKey(key.Prefix, last.Number), tidemill.ErrExists)
 	}
-	return got, key.OutOfOrder(p.t.name, p.p, last.Number)
+	return got, key.OutOfOrderError(p.t.name, p.p, last.Number)
 }
 
 // updateMetadata replaces the topic's metadata record in the index with the result of f. It acts as the only writer of partition
@@ -404,7 +404,7 @@ func (t *arrowTopic) updateMetadata(ctx context.Context, f func(old *topicRecord
 			}
 			r := &kgo.Record{Topic: x.topic, Partition: 0, Key: []byte(keyTopic), Value: v}
 			if err := p.writeTransaction(ctx, prod, r); err != nil {
-				return wrap(err, "write the record of topic %q", t.name)
+				return wrapError(err, "write the record of topic %q", t.name)
 			}
 			if err := x.withLock(context.WithoutCancel(ctx), func() error { return x.apply(r) }); err != nil {
 				return err
@@ -419,11 +419,11 @@ func (t *arrowTopic) updateMetadata(ctx context.Context, f func(old *topicRecord
 
 // initMetadata writes the metadata record of a new topic to its index, unless there already is one. The result stale is true
 // if the index belongs to an earlier topic of the same name.
-func (t *arrowTopic) initMetadata(ctx context.Context, data, ix topicMetadata, schema schemaEdit) (stale bool, err error) {
+func (t *arrowTopic) initMetadata(ctx context.Context, data, ix topicMetadata, schema schemaVersion) (stale bool, err error) {
 	err = t.updateMetadata(ctx, func(old *topicRecord) (*topicRecord, error) {
 		switch {
 		case old == nil && len(data.leaders) == len(ix.leaders):
-			return &topicRecord{Topic: t.newName(), Partitions: len(data.leaders), Schemas: []schemaEdit{schema}}, nil
+			return &topicRecord{Topic: t.newIncarnationID(), Partitions: len(data.leaders), Schemas: []schemaVersion{schema}}, nil
 		case old == nil:
 			stale = true
 			return &topicRecord{}, errStale
@@ -453,14 +453,14 @@ func (t *arrowTopic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 			return nil, err
 		}
 		current := t.schema()
-		next, err := rows.Evolve(current, schema)
+		next, err := rows.EvolveSchema(current, schema)
 		if err != nil {
 			return nil, fmt.Errorf("topic %q: %w", t.name, err)
 		}
 		if next == current {
 			return old, nil
 		}
-		edit, err := newSchemaEdit(next)
+		edit, err := newSchemaVersion(next)
 		if err != nil {
 			return nil, err
 		}
@@ -477,7 +477,7 @@ func (t *arrowTopic) Grow(ctx context.Context, partitions int) error {
 		if err := t.adoptRecord(old); err != nil {
 			return nil, err
 		}
-		if err := source.CheckGrow(t.name, old.Partitions, partitions); err != nil || partitions == old.Partitions {
+		if err := source.CheckPartitionGrowth(t.name, old.Partitions, partitions); err != nil || partitions == old.Partitions {
 			return old, err
 		}
 		for _, name := range []string{t.name + indexSuffix, t.name} {

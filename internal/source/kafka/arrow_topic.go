@@ -47,7 +47,7 @@ type arrowTopic struct {
 type partition struct {
 	t     *arrowTopic
 	p     int
-	index *index
+	index *partitionIndex
 	turn  chan struct{} // append lock; holds one token, which a goroutine takes before it appends
 
 	mu    sync.Mutex
@@ -64,7 +64,7 @@ func newArrowTopic(s *Stream, name string, data, ix topicMetadata) *arrowTopic {
 }
 
 func (t *arrowTopic) newPartition(p int) *partition {
-	part := &partition{t: t, p: p, index: newIndex(t.s.c, t.name+indexSuffix, t.index, p), turn: make(chan struct{}, 1), start: -1}
+	part := &partition{t: t, p: p, index: newPartitionIndex(t.s.c, t.name+indexSuffix, t.index, p), turn: make(chan struct{}, 1), start: -1}
 	part.turn <- struct{}{}
 	return part
 }
@@ -85,9 +85,9 @@ func (t *arrowTopic) closeProducers() {
 
 func (p *partition) String() string { return fmt.Sprintf("topic %q partition %d", p.t.name, p.p) }
 
-func newSchemaEdit(s *arrow.Schema) (schemaEdit, error) {
+func newSchemaVersion(s *arrow.Schema) (schemaVersion, error) {
 	b, err := rows.EncodeSchema(s)
-	return schemaEdit{Fingerprint: fmt.Sprintf("%016x", rows.Fingerprint(s)), Schema: b}, err
+	return schemaVersion{Fingerprint: fmt.Sprintf("%016x", rows.SchemaFingerprint(s)), Schema: b}, err
 }
 
 // applyRecord updates the handle's partitions and schemas from the topic's record.
@@ -108,7 +108,7 @@ func (t *arrowTopic) applyRecord(r *topicRecord) error {
 			continue // keep the existing pointer, because readers and appenders compare schemas by pointer
 		}
 		s, derr := rows.DecodeSchema(e.Schema)
-		if err != nil || derr != nil || fp != rows.Fingerprint(s) {
+		if err != nil || derr != nil || fp != rows.SchemaFingerprint(s) {
 			return fmt.Errorf("schema %q of topic %q does not match its fingerprint: %w", e.Fingerprint, t.name, tidemill.ErrCorrupt)
 		}
 		t.known[fp] = s
@@ -192,11 +192,11 @@ func (t *arrowTopic) markDeleted() {
 	t.mu.Unlock()
 }
 
-func identity(cluster, id string) string { return "kafka/" + cluster + "/" + id }
+func formatTopicIdentity(cluster, id string) string { return "kafka/" + cluster + "/" + id }
 
-// newName returns the value of record.Topic for a new topic. It is the topic's id, or a random number if the brokers
+// newIncarnationID returns the value of record.Topic for a new topic. It is the topic's id, or a random number if the brokers
 // assign no ids.
-func (t *arrowTopic) newName() string {
+func (t *arrowTopic) newIncarnationID() string {
 	if t.id != (topicID{}) {
 		return t.id.String()
 	}
@@ -224,9 +224,9 @@ func (t *arrowTopic) identity() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.id == (topicID{}) {
-		return identity(t.cluster, t.recordName)
+		return formatTopicIdentity(t.cluster, t.recordName)
 	}
-	return identity(t.cluster, t.id.String())
+	return formatTopicIdentity(t.cluster, t.id.String())
 }
 
 // hasOrphanedIndex reports whether the index was left behind by a deleted topic. The check is needed only for topics without
@@ -376,7 +376,7 @@ func (p *partition) findKafkaOffset(ctx context.Context, offset int64) (int64, e
 
 func (t *arrowTopic) partition(p int) (*partition, error) {
 	parts := t.knownPartitions()
-	if err := errors.Join(t.s.checkOpen(), source.CheckPartition(t.name, p, len(parts))); err != nil {
+	if err := errors.Join(t.s.checkOpen(), source.CheckPartitionIndex(t.name, p, len(parts))); err != nil {
 		return nil, err
 	}
 	return parts[p], nil
@@ -391,11 +391,11 @@ func (t *arrowTopic) LastKey(ctx context.Context, p int, prefix string) (string,
 	if err := t.checkExists(ctx); err != nil {
 		return "", err
 	}
-	last, ok := lastKey{}, false
+	last, ok := lastKeyedAppend{}, false
 	if err := part.index.read(ctx, func() { last, ok = part.index.keys[prefix] }); err != nil || !ok {
 		return "", err
 	}
-	return source.FormatKey(prefix, last.Number), nil
+	return source.FormatAppendKey(prefix, last.Number), nil
 }
 
 // OffsetAt implements source.Topic. Kafka's timestamps have millisecond precision.
@@ -493,17 +493,17 @@ func (t *arrowTopic) Retain(ctx context.Context, holder string, cut tidemill.Cut
 			}
 		}
 	}
-	t.s.reportProgress(ctx, t.name, t.id, at)
+	t.s.commitConsumerOffsets(ctx, t.name, t.id, at)
 	return nil
 }
 
-// reportProgress commits a job's offsets to the spec's consumer group. A failure is only logged, because only
+// commitConsumerOffsets commits a job's offsets to the spec's consumer group. A failure is only logged, because only
 // dashboards read these offsets.
-func (s *Stream) reportProgress(ctx context.Context, topic string, id topicID, offsets []int64) {
+func (s *Stream) commitConsumerOffsets(ctx context.Context, topic string, id topicID, offsets []int64) {
 	if s.cfg.Spec.Group == "" {
 		return
 	}
-	if err := s.c.commitGroup(ctx, s.cfg.Spec.Group, topic, id, offsets); err != nil && ctx.Err() == nil {
+	if err := s.c.commitGroupOffsets(ctx, s.cfg.Spec.Group, topic, id, offsets); err != nil && ctx.Err() == nil {
 		s.cfg.Logger.Warn("could not commit the job's offsets to the consumer group", "group", s.cfg.Spec.Group, "topic", topic, "err", err)
 	}
 }

@@ -74,7 +74,7 @@ func (s *avroSchema) record(name string) (recordType, error) {
 		if t.root.kind != "record" {
 			continue
 		}
-		if name == "" || isNamed(t, name) {
+		if name == "" || matchesTypeName(t, name) {
 			return t, nil
 		}
 		names = append(names, t.fullName())
@@ -328,16 +328,16 @@ func (t *avroType) describe() *dataType {
 		t.shape = of[0].describe()
 		return t.shape
 	}
-	s := &dataType{kind: avroKinds[t.kind], name: cmp.Or(t.logical, t.kind), local: isLocalTime(t.logical) || isLocalTime(t.connect)}
+	s := &dataType{kind: avroKinds[t.kind], name: cmp.Or(t.logical, t.kind), local: isLocalTimeType(t.logical) || isLocalTimeType(t.connect)}
 	t.shape = s
-	switch unit := cmp.Or(timeUnit(t.logical), timeUnit(t.connect)); {
+	switch unit := cmp.Or(logicalTimeUnit(t.logical), logicalTimeUnit(t.connect)); {
 	case t.kind == "union":
-		s.kind, s.name = numberKind(t.nonNullBranches()), "union of several types"
+		s.kind, s.name = commonNumberKind(t.nonNullBranches()), "union of several types"
 	case t.kind == "array":
 		item := t.elem.describe()
 		s.name = "array of " + item.name
 		if len(t.elem.nonNullBranches()) == 1 {
-			s.kind = listOf(item.kind)
+			s.kind = listKindOf(item.kind)
 		}
 		if t.elem.kind == "string" {
 			s.kind = kindTexts
@@ -353,14 +353,14 @@ func (t *avroType) describe() *dataType {
 		}
 	case s.kind == kindBytes && t.logical == "decimal":
 		precision, _ := numberMember(t.source, "precision")
-		s.kind, s.scale, s.wide = kindDecimal, t.scale, isWide(t.scale, int64(precision))
+		s.kind, s.scale, s.wide = kindDecimal, t.scale, mayOverflowInt64(t.scale, int64(precision))
 	case t.kind == "fixed" && t.logical == "uuid" && t.size == 16:
 		s.kind = kindText
 	case t.kind == "fixed" && t.logical == "duration":
 		s.kind = kindNone
 	case unit > 0 && (t.kind == "int" || t.kind == "long"):
 		s.kind, s.unit = kindTime, unit
-	case t.kind == "string" && isTimeText(t.connect):
+	case t.kind == "string" && isTextTimeType(t.connect):
 		s.kind = kindTime
 	}
 	return s
@@ -370,8 +370,8 @@ func (t *avroType) isVariableDecimal() bool {
 	return t.connect == variableDecimal && len(t.fields) == 2 && t.fields[0].t.kind == "int" && t.fields[1].t.kind == "bytes"
 }
 
-// numberKind returns the kind that can hold the values of all the types, or kindNone if any type is not a plain number.
-func numberKind(types []*avroType) (k valueKind) {
+// commonNumberKind returns the kind that can hold the values of all the types, or kindNone if any type is not a plain number.
+func commonNumberKind(types []*avroType) (k valueKind) {
 	for _, t := range types {
 		switch t.describe().kind {
 		case kindInt32, kindInt64:
@@ -385,9 +385,9 @@ func numberKind(types []*avroType) (k valueKind) {
 	return k
 }
 
-// flatColumns returns the columns of a job or pipe whose stored spec lists none: the top-level fields of simple types. Their number
+// defaultTopLevelColumns returns the columns of a job or pipe whose stored spec lists none: the top-level fields of simple types. Their number
 // and types must not change, since such jobs have been trained on them.
-func (s *avroSchema) flatColumns() (columns []tidemill.ColumnSpec) {
+func (s *avroSchema) defaultTopLevelColumns() (columns []tidemill.ColumnSpec) {
 	for _, f := range s.root.fields {
 		of := f.t.nonNullBranches()
 		if len(of) != 1 {
@@ -400,7 +400,7 @@ func (s *avroSchema) flatColumns() (columns []tidemill.ColumnSpec) {
 		case k == kindBytes && t.logical != "":
 			k = kindNone
 		case t.kind == "array" && (t.elem.kind != "long" || t.elem.logical == ""):
-			k = listOf(avroKinds[t.elem.kind])
+			k = listKindOf(avroKinds[t.elem.kind])
 		}
 		if name := (&dataType{kind: k}).columnType(); name != "" {
 			columns = append(columns, tidemill.ColumnSpec{Name: f.name, Type: name})

@@ -159,7 +159,7 @@ func TestFlatColumnsOfAvro(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := s.flatColumns(), columnList("day:int32 ns:int64 at:timestamp"); !slices.Equal(got, want) {
+	if got, want := s.defaultTopLevelColumns(), columnList("day:int32 ns:int64 at:timestamp"); !slices.Equal(got, want) {
 		t.Errorf("columns %v, want %v", got, want)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-func (s *avroSchema) read(record []byte, b *binding, values []fieldValue) error {
+func (s *avroSchema) read(record []byte, b *fieldBinding, values []fieldValue) error {
 	r := avroReader{b: record, slots: values, current: s.current}
 	if err := r.applyDefaults(b); err != nil {
 		return err
@@ -66,7 +66,7 @@ func (r *avroReader) bytes() ([]byte, error) {
 }
 
 // applyDefaults stores the defaults of the fields that a record's schema lacks. b may be nil.
-func (r *avroReader) applyDefaults(b *binding) error {
+func (r *avroReader) applyDefaults(b *fieldBinding) error {
 	for i := 0; b != nil && i < len(b.defaults); i++ {
 		if err := b.defaults[i](r.slots); err != nil {
 			return err
@@ -77,7 +77,7 @@ func (r *avroReader) applyDefaults(b *binding) error {
 
 // field decodes one field of a record, and stores its value in the decoder slots that b lists. If b is nil, the field
 // is skipped.
-func (r *avroReader) field(t *avroType, b *binding, depth int) error {
+func (r *avroReader) field(t *avroType, b *fieldBinding, depth int) error {
 	if b == nil || len(b.slots) == 0 {
 		return r.value(t, nil, b, depth)
 	}
@@ -88,7 +88,7 @@ func (r *avroReader) field(t *avroType, b *binding, depth int) error {
 
 // value decodes one Avro value into c, or skips it if c is nil. If the value is a record, the argument within says
 // which decoder slots receive its fields; it may be nil.
-func (r *avroReader) value(t *avroType, c *fieldValue, within *binding, depth int) error {
+func (r *avroReader) value(t *avroType, c *fieldValue, within *fieldBinding, depth int) error {
 	if depth > 2*maxAvroDepth {
 		return errors.New("it nests too deeply")
 	}
@@ -218,7 +218,7 @@ func (r *avroReader) decodeItemBlocks(t *avroType, c *fieldValue, depth int) err
 			if err := r.value(t.elem, &item, nil, depth+1); err != nil {
 				return err
 			}
-			c.add(&item)
+			c.appendListItem(&item)
 		}
 	}
 }

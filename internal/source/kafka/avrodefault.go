@@ -12,32 +12,32 @@ import (
 // This file applies the defaults of a job's Avro schema to records that were written without these fields.
 
 // defaultValueFunc returns the function for field.fill. It decodes the default as if a record held it.
-func (f *avroField) defaultValueFunc() func(*binding, []fieldValue) error {
+func (f *avroField) defaultValueFunc() func(*fieldBinding, []fieldValue) error {
 	given := f.source["default"]
 	if given == nil {
 		return nil
 	}
-	var e avroEncoder
+	var e avroDefaultEncoder
 	if !e.value(f.t, given) {
 		return nil
 	}
 	t := f.t
-	return func(b *binding, values []fieldValue) error {
+	return func(b *fieldBinding, values []fieldValue) error {
 		r := avroReader{b: e.b, slots: values, current: true}
 		return r.field(t, b, 0)
 	}
 }
 
-// avroEncoder converts a default from JSON to Avro's binary encoding.
-type avroEncoder struct {
+// avroDefaultEncoder converts a default from JSON to Avro's binary encoding.
+type avroDefaultEncoder struct {
 	b      []byte
 	values int
 }
 
-func (e *avroEncoder) long(n int) { e.b = binary.AppendVarint(e.b, int64(n)) }
+func (e *avroDefaultEncoder) long(n int) { e.b = binary.AppendVarint(e.b, int64(n)) }
 
 // value appends v, and reports whether it is a value of type t.
-func (e *avroEncoder) value(t *avroType, v any) bool {
+func (e *avroDefaultEncoder) value(t *avroType, v any) bool {
 	if e.values++; e.values > maxAvroTypes { // the defaults of nested records may refer to each other
 		return false
 	}
@@ -86,7 +86,7 @@ func (e *avroEncoder) value(t *avroType, v any) bool {
 	return false
 }
 
-func (e *avroEncoder) number(t *avroType, text string) bool {
+func (e *avroDefaultEncoder) number(t *avroType, text string) bool {
 	switch x, err := strconv.ParseFloat(text, 64); t.kind {
 	case "int", "long":
 		n, err := strconv.ParseInt(text, 10, map[string]int{"int": 32, "long": 64}[t.kind])
@@ -102,7 +102,7 @@ func (e *avroEncoder) number(t *avroType, text string) bool {
 	return false
 }
 
-func (e *avroEncoder) text(t *avroType, text string) bool {
+func (e *avroDefaultEncoder) text(t *avroType, text string) bool {
 	b := []byte(text)
 	switch t.kind {
 	case "enum":

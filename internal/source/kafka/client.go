@@ -30,8 +30,8 @@ type client struct {
 	legacy *kgo.Client // guarded by mu; client for topics without ids, created on demand by forTopic
 }
 
-// beforeIDs limits a client to the protocol versions of Kafka 2.7, which has no topic ids.
-func beforeIDs() kgo.Opt { return kgo.MaxVersions(kversion.V2_7_0()) }
+// protocolsWithoutTopicIDs limits a client to the protocol versions of Kafka 2.7, which has no topic ids.
+func protocolsWithoutTopicIDs() kgo.Opt { return kgo.MaxVersions(kversion.V2_7_0()) }
 
 // forTopic returns the client to use for a topic with this id. A topic without an id needs a client that sends old
 // request versions, which identify topics by name. A newer broker with an old inter.broker.protocol.version advertises
@@ -43,7 +43,7 @@ func (c *client) forTopic(id topicID) (*kgo.Client, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.legacy == nil {
-		legacy, err := kgo.NewClient(append(slices.Clone(c.opts), beforeIDs())...)
+		legacy, err := kgo.NewClient(append(slices.Clone(c.opts), protocolsWithoutTopicIDs())...)
 		if err != nil {
 			return nil, fmt.Errorf("stream.kafka: %w: %w", tidemill.ErrInvalid, err)
 		}
@@ -133,7 +133,7 @@ func (c *client) fetchMetadata(ctx context.Context, names ...string) (cluster st
 	}
 	resp, err := request[*kmsg.MetadataResponse](ctx, c, req)
 	if err != nil {
-		return "", nil, wrap(err, "list Kafka's topics")
+		return "", nil, wrapError(err, "list Kafka's topics")
 	}
 	if resp.ClusterID != nil {
 		cluster = *resp.ClusterID
@@ -147,7 +147,7 @@ func (c *client) fetchMetadata(ctx context.Context, names ...string) (cluster st
 		case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.InvalidTopicException):
 			continue
 		case err != nil && !errors.Is(err, kerr.LeaderNotAvailable):
-			return "", nil, wrap(err, "read the metadata of Kafka topic %q", *t.Topic)
+			return "", nil, wrapError(err, "read the metadata of Kafka topic %q", *t.Topic)
 		}
 		m := topicMetadata{cluster: cluster, id: t.TopicID, leaders: make([]leader, len(t.Partitions))}
 		for i := range m.leaders {
@@ -204,13 +204,13 @@ func (c *client) listOffsets(ctx context.Context, topic string, partitions []int
 	out := make([]int64, len(partitions))
 	deadline := time.Now().Add(c.cfg.AttemptTimeout)
 	for wait := (retry.Backoff{First: 5 * time.Millisecond, Most: 500 * time.Millisecond}); ; {
-		err := c.tryList(ctx, req, partitions, out)
+		err := c.tryListOffsets(ctx, req, partitions, out)
 		if err == nil {
 			return out, nil
 		}
 		again := isTransient(err) || errors.Is(err, kerr.UnknownTopicOrPartition) && c.hasPartitions(ctx, topic, partitions)
 		if !again || time.Now().After(deadline) || !wait.Wait(ctx) {
-			return nil, wrap(err, "read the offsets of topic %q", topic)
+			return nil, wrapError(err, "read the offsets of topic %q", topic)
 		}
 	}
 }
@@ -222,7 +222,7 @@ func (c *client) hasPartitions(ctx context.Context, topic string, partitions []i
 	return err == nil && !slices.ContainsFunc(partitions, func(p int) bool { return p >= len(m.leaders) })
 }
 
-func (c *client) tryList(ctx context.Context, req *kmsg.ListOffsetsRequest, partitions []int, out []int64) error {
+func (c *client) tryListOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest, partitions []int, out []int64) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.AttemptTimeout)
 	defer cancel()
 	seen := 0
@@ -280,8 +280,8 @@ func (c *client) awaitCommittedRange(ctx context.Context, topic string, p int) (
 	}
 }
 
-// configs reads the named settings of a topic. Settings that the brokers do not return are omitted.
-func (c *client) configs(ctx context.Context, topic string, names ...string) (map[string]string, error) {
+// readTopicConfigs reads the named settings of a topic. Settings that the brokers do not return are omitted.
+func (c *client) readTopicConfigs(ctx context.Context, topic string, names ...string) (map[string]string, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	r := kmsg.NewDescribeConfigsRequestResource()
 	r.ResourceType = kmsg.ConfigResourceTypeTopic
@@ -290,12 +290,12 @@ func (c *client) configs(ctx context.Context, topic string, names ...string) (ma
 	req.Resources = append(req.Resources, r)
 	resp, err := request[*kmsg.DescribeConfigsResponse](ctx, c, req)
 	if err != nil {
-		return nil, wrap(err, "read the settings of topic %q", topic)
+		return nil, wrapError(err, "read the settings of topic %q", topic)
 	}
 	out := map[string]string{}
 	for _, r := range resp.Resources {
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-			return nil, wrap(err, "read the settings of topic %q", topic)
+			return nil, wrapError(err, "read the settings of topic %q", topic)
 		}
 		for _, e := range r.Configs {
 			if e.Value != nil && slices.Contains(names, e.Name) {
@@ -309,7 +309,7 @@ func (c *client) configs(ctx context.Context, topic string, names ...string) (ma
 // compacted reports whether a topic's cleanup.policy includes compaction. If access to the setting is denied, it
 // returns false, and readers detect compaction by the gaps.
 func (c *client) compacted(ctx context.Context, topic string) (bool, error) {
-	got, err := c.configs(ctx, topic, "cleanup.policy")
+	got, err := c.readTopicConfigs(ctx, topic, "cleanup.policy")
 	if errors.Is(err, tidemill.ErrDenied) {
 		return false, nil
 	}
@@ -319,17 +319,17 @@ func (c *client) compacted(ctx context.Context, topic string) (bool, error) {
 // createTopic creates a topic, and succeeds if it already exists. Managed Kafka services restrict some settings. If the
 // brokers refuse the configuration, create retries without the settings named in optional.
 func (c *client) createTopic(ctx context.Context, topic string, partitions int, configs map[string]string, optional ...string) error {
-	err := c.tryCreate(ctx, topic, partitions, configs)
+	err := c.tryCreateTopic(ctx, topic, partitions, configs)
 	if errors.Is(err, kerr.InvalidConfig) || errors.Is(err, kerr.PolicyViolation) || errors.Is(err, kerr.InvalidRequest) {
 		c.cfg.Logger.Info("the brokers refused the topic's settings; retrying without the optional ones", "topic", topic, "without", optional, "err", err)
 		fewer := maps.Clone(configs)
 		maps.DeleteFunc(fewer, func(k, _ string) bool { return slices.Contains(optional, k) })
-		err = c.tryCreate(ctx, topic, partitions, fewer)
+		err = c.tryCreateTopic(ctx, topic, partitions, fewer)
 	}
 	return err
 }
 
-func (c *client) tryCreate(ctx context.Context, topic string, partitions int, configs map[string]string) error {
+func (c *client) tryCreateTopic(ctx context.Context, topic string, partitions int, configs map[string]string) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = topic, int32(partitions), -1
@@ -353,7 +353,7 @@ func (c *client) tryCreate(ctx context.Context, topic string, partitions int, co
 	if errors.Is(err, kerr.TopicAlreadyExists) {
 		return nil
 	}
-	return wrap(err, "create topic %q", topic)
+	return wrapError(err, "create topic %q", topic)
 }
 
 // growPartitions gives a topic n partitions, if it has fewer, and waits until they can be used.
@@ -373,7 +373,7 @@ func (c *client) growPartitions(ctx context.Context, topic string, n int) error 
 			err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 		}
 		if err != nil {
-			return wrap(err, "add partitions to topic %q", topic)
+			return wrapError(err, "add partitions to topic %q", topic)
 		}
 	}
 	_, err = c.pollMetadataUntil(ctx, topic, func(m topicMetadata) bool { return len(m.leaders) >= n && m.hasAllLeaders() })
@@ -395,7 +395,7 @@ func (c *client) deleteTopic(ctx context.Context, topic string) error {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return nil
 	}
-	return wrap(err, "delete topic %q", topic)
+	return wrapError(err, "delete topic %q", topic)
 }
 
 // pollMetadataUntil fetches a topic's metadata repeatedly, and returns once the callback ok accepts it. Polling is needed because
@@ -415,8 +415,8 @@ func (c *client) pollMetadataUntil(ctx context.Context, topic string, ok func(m 
 	}
 }
 
-// commitGroup commits a consumer group's offsets. They are only for dashboards; Tidemill never reads them.
-func (c *client) commitGroup(ctx context.Context, group, topic string, id topicID, offsets []int64) error {
+// commitGroupOffsets commits a consumer group's offsets. They are only for dashboards; Tidemill never reads them.
+func (c *client) commitGroupOffsets(ctx context.Context, group, topic string, id topicID, offsets []int64) error {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation = group, -1
 	t := kmsg.NewOffsetCommitRequestTopic()
@@ -435,12 +435,12 @@ func (c *client) commitGroup(ctx context.Context, group, topic string, id topicI
 	defer cancel()
 	resp, err := req.RequestWith(ctx, cl)
 	if err != nil {
-		return wrap(err, "commit the offsets of group %q", group)
+		return wrapError(err, "commit the offsets of group %q", group)
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-				return wrap(err, "commit the offsets of group %q", group)
+				return wrapError(err, "commit the offsets of group %q", group)
 			}
 		}
 	}

@@ -50,7 +50,7 @@ func (r *Router) Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.Ka
 	if err != nil {
 		return nil, nil, err
 	}
-	records, unread := t.(*plainTopic).sample(ctx)
+	records, unread := t.(*plainRecordTopic).sample(ctx)
 	if len(k.Schema) == 0 && unread != nil && s.plain.ownType == nil {
 		return nil, nil, unread
 	}
@@ -77,13 +77,13 @@ func (r *Router) Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.Ka
 	}
 	notes = append(notes, tr.notes(f, records)...)
 	if edition.LocalTimes.In(k.Rules) {
-		if k.Schema, err = f.withZones(k.Schema, job.Time.Zone, records); err != nil {
+		if k.Schema, err = f.addZonesForLocalTimes(k.Schema, job.Time.Zone, records); err != nil {
 			return nil, nil, err
 		}
 	}
 	// The explicit setting tells package updates that these are change records.
 	if edition.UpdatedRows.In(job.Rules) && k.Updates == "" && (job.Remembers() || job.Features == nil) {
-		if of, _ := f.sampleShape(records); of != nil && (of.isChange() || of.fieldType("__op") != nil) {
+		if of, _ := f.dataTypeOfSample(records); of != nil && (of.isDebeziumEnvelope() || of.fieldType("__op") != nil) {
 			k.Updates = tidemill.ChangeKeep
 		}
 	}
@@ -92,7 +92,7 @@ func (r *Router) Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.Ka
 
 // sample returns the first and the last records of a few partitions, without tombstones. It also fetches their schemas
 // from the registry.
-func (t *plainTopic) sample(ctx context.Context) ([]*kgo.Record, error) {
+func (t *plainRecordTopic) sample(ctx context.Context) ([]*kgo.Record, error) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
 	info, err := t.Info(ctx)
@@ -156,7 +156,7 @@ func (f *fetcher) sample(ctx context.Context, r tidemill.Range, n int64) (record
 // spec, the sampled records, or the topic's subject in the registry.
 func (f *recordFormat) recordDataType(ctx context.Context, topic string, records []*kgo.Record) (*dataType, error) {
 	const remedy = "list the columns under stream.kafka.schema"
-	s, why := f.sampleShape(records)
+	s, why := f.dataTypeOfSample(records)
 	switch {
 	case s != nil:
 		return s, nil
@@ -179,9 +179,9 @@ func (f *recordFormat) recordDataType(ctx context.Context, topic string, records
 	return t.describe(), nil
 }
 
-// sampleShape returns the field structure of a topic's records, taken from the schema in the spec or else from the
+// dataTypeOfSample returns the field structure of a topic's records, taken from the schema in the spec or else from the
 // sampled records. If neither is available, both results are nil.
-func (f *recordFormat) sampleShape(records []*kgo.Record) (s *dataType, why error) {
+func (f *recordFormat) dataTypeOfSample(records []*kgo.Record) (s *dataType, why error) {
 	switch {
 	case f.ownType != nil:
 		return f.ownType.describe(), nil
@@ -190,16 +190,16 @@ func (f *recordFormat) sampleShape(records []*kgo.Record) (s *dataType, why erro
 	case f.name == tidemill.KafkaJSON:
 		texts := make([][]byte, len(records))
 		for i, r := range records {
-			texts[i] = jsonValue(r)
+			texts[i] = recordJSONText(r)
 		}
-		if s = jsonShape(texts, f.current); len(s.fields) == 0 {
+		if s = inferJSONDataType(texts, f.current); len(s.fields) == 0 {
 			return nil, errors.New("they are not JSON objects")
 		}
 		return s, nil
 	}
 	for _, r := range slices.Backward(records) {
 		var t recordType
-		if t, _, why = f.typeOf(r); why == nil {
+		if t, _, why = f.resolveRecordType(r); why == nil {
 			return t.describe(), nil
 		}
 	}
@@ -214,7 +214,7 @@ func (f *recordFormat) sampleShape(records []*kgo.Record) (s *dataType, why erro
 // after.NAME if the job uses that form for any of them.
 func columnsForType(s *dataType, named []string) (columns []tidemill.ColumnSpec, leaves []leaf) {
 	leaves = s.leaves()
-	if s.isChange() {
+	if s.isDebeziumEnvelope() {
 		prefixed := slices.ContainsFunc(named, func(name string) bool { return strings.HasPrefix(name, "after.") })
 		leaves = slices.DeleteFunc(leaves, func(l leaf) bool { return !strings.HasPrefix(l.name, "after.") && !slices.Contains(named, l.name) })
 		for i, l := range leaves {
@@ -232,8 +232,8 @@ func columnsForType(s *dataType, named []string) (columns []tidemill.ColumnSpec,
 	return columns, leaves
 }
 
-// leftOut returns notes for the user about the fields that did not become columns.
-func leftOut(leaves []leaf, columns []tidemill.ColumnSpec) (notes []string) {
+// omittedFieldNotes returns notes for the user about the fields that did not become columns.
+func omittedFieldNotes(leaves []leaf, columns []tidemill.ColumnSpec) (notes []string) {
 	var unusable, unlisted []string
 	for _, l := range leaves {
 		switch {
@@ -272,7 +272,7 @@ func DetectFormat(ctx context.Context, cfg Config, topic string) (string, error)
 	if err != nil {
 		return "", err
 	}
-	records, err := t.(*plainTopic).sample(ctx)
+	records, err := t.(*plainRecordTopic).sample(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -282,7 +282,7 @@ func DetectFormat(ctx context.Context, cfg Config, topic string) (string, error)
 				return format, nil
 			}
 		}
-		if len(jsonShape([][]byte{jsonValue(r)}, true).fields) > 0 {
+		if len(inferJSONDataType([][]byte{recordJSONText(r)}, true).fields) > 0 {
 			return tidemill.KafkaJSON, nil
 		}
 	}

@@ -57,18 +57,20 @@ type field struct {
 	name    string
 	aliases []string // former names of the field
 	shape   *dataType
-	number  int                                         // Protobuf field number
-	fill    func(b *binding, values []fieldValue) error // stores the parts of the field's Avro default that b selects; nil if it is null or absent
+	number  int                                              // Protobuf field number
+	fill    func(b *fieldBinding, values []fieldValue) error // stores the parts of the field's Avro default that b selects; nil if it is null or absent
 }
 
 // maxFields limits the number of fields of a shape that are considered for columns, at all levels together.
 const maxFields = 4 * rows.MaxColumns
 
-// isWide reports whether a decimal is a whole number that may not fit into an int64. precision is 0 if it is unknown.
-func isWide(scale int, precision int64) bool { return scale == 0 && (precision == 0 || precision > 18) }
+// mayOverflowInt64 reports whether a decimal is a whole number that may not fit into an int64. precision is 0 if it is unknown.
+func mayOverflowInt64(scale int, precision int64) bool {
+	return scale == 0 && (precision == 0 || precision > 18)
+}
 
-// listOf returns the kind of a list whose elements have the given kind, or kindNone if no column can hold such a list.
-func listOf(item valueKind) valueKind {
+// listKindOf returns the kind of a list whose elements have the given kind, or kindNone if no column can hold such a list.
+func listKindOf(item valueKind) valueKind {
 	switch item {
 	case kindInt32, kindInt64:
 		return kindInts
@@ -80,9 +82,9 @@ func listOf(item valueKind) valueKind {
 	return kindNone
 }
 
-// timeUnit returns the unit of a Unix-time logical type of Avro, Kafka Connect or Debezium. It returns 0 for any other
+// logicalTimeUnit returns the unit of a Unix-time logical type of Avro, Kafka Connect or Debezium. It returns 0 for any other
 // type.
-func timeUnit(logical string) time.Duration {
+func logicalTimeUnit(logical string) time.Duration {
 	switch strings.TrimPrefix(logical, "local-") {
 	case "date", "org.apache.kafka.connect.data.Date", "io.debezium.time.Date":
 		return 24 * time.Hour
@@ -96,13 +98,13 @@ func timeUnit(logical string) time.Duration {
 	return 0
 }
 
-// isLocalTime reports whether a logical type of Avro or Debezium is a number that stands for a local time.
-func isLocalTime(logical string) bool {
-	return strings.HasPrefix(logical, "local-") || strings.HasPrefix(logical, "io.debezium.time.") && strings.HasSuffix(logical, "Timestamp") && !isTimeText(logical)
+// isLocalTimeType reports whether a logical type of Avro or Debezium is a number that stands for a local time.
+func isLocalTimeType(logical string) bool {
+	return strings.HasPrefix(logical, "local-") || strings.HasPrefix(logical, "io.debezium.time.") && strings.HasSuffix(logical, "Timestamp") && !isTextTimeType(logical)
 }
 
-// isTimeText reports whether a logical type of Debezium is a time that is written as text.
-func isTimeText(logical string) bool {
+// isTextTimeType reports whether a logical type of Debezium is a time that is written as text.
+func isTextTimeType(logical string) bool {
 	return logical == "io.debezium.time.ZonedTimestamp" || logical == "io.debezium.time.IsoTimestamp" || logical == "io.debezium.time.IsoDate"
 }
 
@@ -133,7 +135,7 @@ func (s *dataType) canReadAs(t arrow.DataType) bool {
 	case arrow.STRING:
 		return is(kindText, kindEnum, kindInt32, kindInt64, kindDecimal) || is(kindTime) && s.unit == 0
 	}
-	own := rows.RecordTypeOf(s.columnType())
+	own := rows.KafkaColumnTypeOf(s.columnType())
 	return own != nil && arrow.TypeEqual(own, t)
 }
 
@@ -184,8 +186,8 @@ func (s *dataType) protoFieldNumbers(path []int) string {
 	return strings.Join(numbers, ".")
 }
 
-// findNumbers is like find, for the Protobuf field numbers in ColumnSpec.Numbers.
-func (s *dataType) findNumbers(numbers string) (path []int, found *dataType) {
+// findByFieldNumbers is like find, for the Protobuf field numbers in ColumnSpec.Numbers.
+func (s *dataType) findByFieldNumbers(numbers string) (path []int, found *dataType) {
 	for number := range strings.SplitSeq(numbers, ".") {
 		i := slices.IndexFunc(s.fields, func(f field) bool { return strconv.Itoa(f.number) == number })
 		if i < 0 {
@@ -238,7 +240,7 @@ func (s *dataType) missingColumnAdvice(column string) string {
 		}
 		names = append(names, l.name)
 	}
-	if s.isChange() {
+	if s.isDebeziumEnvelope() {
 		for _, l := range s.fieldType("after").leaves() {
 			names = append(names, l.name)
 		}

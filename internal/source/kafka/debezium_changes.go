@@ -17,15 +17,15 @@ type skippedError string
 
 func (e skippedError) Error() string { return string(e) }
 
-// changePolicy holds KafkaSpec.Updates and KafkaSpec.Deletes.
-type changePolicy struct {
+// updateDeletePolicy holds KafkaSpec.Updates and KafkaSpec.Deletes.
+type updateDeletePolicy struct {
 	updates, deletes string
 	seen             func(op string) // is called with the operation of each record, or ""; may be nil
 }
 
 // checkOperation returns a skippedError if the policy skips records with this operation. readsRow is true if the job reads a
 // column from "after".
-func (p changePolicy) checkOperation(op []byte, readsRow bool) error {
+func (p updateDeletePolicy) checkOperation(op []byte, readsRow bool) error {
 	if p.seen != nil {
 		p.seen(string(op))
 	}
@@ -47,8 +47,8 @@ func (p changePolicy) checkOperation(op []byte, readsRow bool) error {
 	return nil
 }
 
-// flatOp returns the operation of a flattened change record.
-func flatOp(op []byte, deleted bool) []byte {
+// flattenedChangeOperation returns the operation of a flattened change record.
+func flattenedChangeOperation(op []byte, deleted bool) []byte {
 	if deleted {
 		return []byte("d")
 	}
@@ -58,14 +58,14 @@ func flatOp(op []byte, deleted bool) []byte {
 // envelopeFields are the members of Debezium's envelope.
 var envelopeFields = []string{"before", "after", "op", "source", "transaction", "ts_ms", "ts_us", "ts_ns"}
 
-// inEnvelope reports whether a column is part of the envelope and not of the changed row.
-func inEnvelope(column string) bool {
+// isEnvelopeColumn reports whether a column is part of the envelope and not of the changed row.
+func isEnvelopeColumn(column string) bool {
 	head, _, _ := strings.Cut(column, ".")
 	return head != "after" && slices.Contains(envelopeFields, head)
 }
 
-// isChange reports whether s is Debezium's envelope.
-func (s *dataType) isChange() bool {
+// isDebeziumEnvelope reports whether s is Debezium's envelope.
+func (s *dataType) isDebeziumEnvelope() bool {
 	op, after := s.fieldType("op"), s.fieldType("after")
 	return op != nil && (op.kind == kindText || op.kind == kindEnum) && after != nil && after.kind == kindRecord &&
 		(s.fieldType("before") != nil || s.fieldType("source") != nil)
@@ -76,7 +76,7 @@ func (s *dataType) isChange() bool {
 // inRow is then true.
 func (s *dataType) fieldForColumn(column string, reader *dataType) (path []int, found *dataType, inRow bool) {
 	path, found = s.findNestedField(column, reader)
-	if (found == nil || found.kind == kindRecord) && s.isChange() {
+	if (found == nil || found.kind == kindRecord) && s.isDebeziumEnvelope() {
 		if path, found := s.findNestedField("after."+column, reader); found != nil {
 			return path, found, true
 		}

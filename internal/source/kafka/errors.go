@@ -46,8 +46,8 @@ func errorKind(err error) error {
 	return tidemill.ErrUnavailable
 }
 
-// wrap adds the operation and the matching tidemill error class to an error. It returns nil if err is nil.
-func wrap(err error, format string, args ...any) error {
+// wrapError adds the operation and the matching tidemill error class to an error. It returns nil if err is nil.
+func wrapError(err error, format string, args ...any) error {
 	if err == nil {
 		return nil
 	}

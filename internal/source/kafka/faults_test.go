@@ -297,7 +297,7 @@ func TestMissingRows(t *testing.T) {
 	c := cluster(t)
 	top := frames(t, c.ListenAddrs())
 	appendIDs(t, top, 0, 5, "")
-	body := frame.New(frame.Frame{First: 8, Rows: 2, Fingerprint: rows.Fingerprint(idSchema), Body: []byte("no record batch")})
+	body := frame.New(frame.Frame{First: 8, Rows: 2, Fingerprint: rows.SchemaFingerprint(idSchema), Body: []byte("no record batch")})
 	frame.SetOffsetAndChecksum(body, 8)
 	if err := producer(t, c.ListenAddrs()).ProduceSync(within(t), &kgo.Record{Topic: "t", Value: body}).FirstErr(); err != nil {
 		t.Fatal(err)

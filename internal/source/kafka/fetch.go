@@ -115,7 +115,7 @@ func (f *fetcher) fetch(ctx context.Context, offset int64) (fetchResult, error) 
 	resp := kresp.(*kmsg.FetchResponse)
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		f.leaderKnown = false
-		return fetchResult{}, wrap(err, "read topic %q partition %d", f.topic, f.p)
+		return fetchResult{}, wrapError(err, "read topic %q partition %d", f.topic, f.p)
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 		f.leaderKnown = false
@@ -125,7 +125,7 @@ func (f *fetcher) fetch(ctx context.Context, offset int64) (fetchResult, error) 
 	switch err := kerr.ErrorForCode(part.ErrorCode); {
 	case err == nil:
 	case errors.Is(err, kerr.OffsetOutOfRange):
-		return fetchResult{}, f.outOfRange(ctx, offset)
+		return fetchResult{}, f.offsetOutOfRangeError(ctx, offset)
 	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.UnknownTopicID), errors.Is(err, kerr.InconsistentTopicID):
 		// A broker that has just started or just become the leader may not know the partition yet.
 		f.leaderKnown = false
@@ -135,7 +135,7 @@ func (f *fetcher) fetch(ctx context.Context, offset int64) (fetchResult, error) 
 		return fetchResult{}, fmt.Errorf("read topic %q partition %d: %w: %w", f.topic, f.p, tidemill.ErrUnavailable, err)
 	default:
 		f.leaderKnown = false
-		return fetchResult{}, wrap(err, "read topic %q partition %d", f.topic, f.p)
+		return fetchResult{}, wrapError(err, "read topic %q partition %d", f.topic, f.p)
 	}
 	got, err := f.read(part, offset)
 	if err == nil && f.hidesOffsets {
@@ -199,8 +199,8 @@ func topicDeletedError(topic string) error {
 	return fmt.Errorf("topic %q was deleted: %w", topic, tidemill.ErrNotFound)
 }
 
-// outOfRange returns an error that explains why the log does not hold offset.
-func (f *fetcher) outOfRange(ctx context.Context, offset int64) error {
+// offsetOutOfRangeError returns an error that explains why the log does not hold offset.
+func (f *fetcher) offsetOutOfRangeError(ctx context.Context, offset int64) error {
 	start, err := f.c.listOffsets(ctx, f.topic, []int{f.p}, earliest, true)
 	if err != nil {
 		return err

@@ -17,9 +17,9 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// jsonValue returns the JSON text of a record, without any schema registry prefix. The prefix is unambiguous, because
+// recordJSONText returns the JSON text of a record, without any schema registry prefix. The prefix is unambiguous, because
 // JSON never begins with its first byte.
-func jsonValue(r *kgo.Record) []byte {
+func recordJSONText(r *kgo.Record) []byte {
 	if _, n, ok := parseSchemaID(r.Value); ok {
 		return r.Value[n:]
 	}
@@ -29,9 +29,9 @@ func jsonValue(r *kgo.Record) []byte {
 func isObject(value []byte) bool { return len(value) > 0 && value[0] == '{' }
 func isNull(value []byte) bool   { return string(bytes.TrimSpace(value)) == "null" }
 
-// connectParts returns the members of Kafka Connect's envelope, an object with only "schema" and "payload". ok is false
+// splitConnectEnvelope returns the members of Kafka Connect's envelope, an object with only "schema" and "payload". ok is false
 // for other records.
-func connectParts(record []byte) (schema, payload []byte, ok bool) {
+func splitConnectEnvelope(record []byte) (schema, payload []byte, ok bool) {
 	if !bytes.Contains(record, []byte(`"payload"`)) {
 		return nil, nil, false
 	}
@@ -47,20 +47,20 @@ func connectParts(record []byte) (schema, payload []byte, ok bool) {
 	return schema, payload, ok && members == 2 && (isObject(schema) || isNull(schema)) && (isObject(payload) || isNull(payload))
 }
 
-// jsonChange holds the Debezium parts of a JSON record. The zero value stands for an ordinary record.
-type jsonChange struct {
+// debeziumJSONChange holds the Debezium parts of a JSON record. The zero value stands for an ordinary record.
+type debeziumJSONChange struct {
 	op            []byte
 	enveloped     bool   // whether the record is an envelope rather than a flattened row
 	before, after []byte // the row before and after the change, as JSON objects; nil if absent
 	extended      bool   // whether the envelope has members that Debezium does not write
 }
 
-func parseJSONChange(record []byte) jsonChange {
+func parseJSONChange(record []byte) debeziumJSONChange {
 	if !bytes.Contains(record, []byte(`"op"`)) && !bytes.Contains(record, []byte(`"__`)) {
-		return jsonChange{}
+		return debeziumJSONChange{}
 	}
 	var (
-		c                        jsonChange
+		c                        debeziumJSONChange
 		flat                     []byte
 		deleted, sourced, scalar bool
 	)
@@ -88,11 +88,11 @@ func parseJSONChange(record []byte) jsonChange {
 		}
 	})
 	if !ok {
-		return jsonChange{}
+		return debeziumJSONChange{}
 	}
 	c.enveloped = len(c.op) == 1 && bytes.ContainsAny(c.op, "crudtm") && !scalar && (c.before != nil || c.after != nil || sourced && !c.extended)
 	if !c.enveloped {
-		return jsonChange{op: flatOp(flat, deleted)}
+		return debeziumJSONChange{op: flattenedChangeOperation(flat, deleted)}
 	}
 	return c
 }
@@ -128,7 +128,7 @@ func newJSONDecoder(f *recordFormat, mem memory.Allocator) (_ *jsonDecoder, err 
 		name := strings.TrimPrefix(c.Name, "payload.")
 		d.namesPayload = d.namesPayload || head == "payload" || head == "schema"
 		d.namesAfter = d.namesAfter || strings.HasPrefix(name, "after.")
-		d.namesOther = d.namesOther || !inEnvelope(name)
+		d.namesOther = d.namesOther || !isEnvelopeColumn(name)
 	}
 	d.Records, err = f.newTextParser(file.JSONL, mem, d.isMarker)
 	return d, err
@@ -141,9 +141,9 @@ func (d *jsonDecoder) isMarker(column int, text []byte) bool {
 			return false
 		}
 		n, err := strconv.ParseInt(string(text), 10, 64)
-		return err == nil && isInfinite(n, d.f.units[column])
+		return err == nil && isInfiniteTime(n, d.f.units[column])
 	}
-	is := isPlaceholder(text)
+	is := isDebeziumPlaceholder(text)
 	d.unavailable = d.unavailable || is && !d.f.columns[column].Unused
 	return is
 }
@@ -159,11 +159,11 @@ func (d *jsonDecoder) Parse(r *kgo.Record) error {
 }
 
 func (d *jsonDecoder) parse(r *kgo.Record) error {
-	record := jsonValue(r)
+	record := recordJSONText(r)
 	row, convert := record, &connectConverters{}
 	d.layers = d.layers[:0]
-	if schema, payload, ok := connectParts(record); ok {
-		row, convert = payload, d.convertersOf(schema)
+	if schema, payload, ok := splitConnectEnvelope(record); ok {
+		row, convert = payload, d.connectConvertersFor(schema)
 		if d.namesPayload {
 			d.layers = append(d.layers, file.Layer{Object: record, Convert: convert.whole})
 		}
@@ -187,23 +187,23 @@ func (d *jsonDecoder) parse(r *kgo.Record) error {
 	return d.Records.Parse(record, d.layers...)
 }
 
-func (d *jsonDecoder) convertersOf(schema []byte) *connectConverters {
+func (d *jsonDecoder) connectConvertersFor(schema []byte) *connectConverters {
 	if c := d.schemas[string(schema)]; c != nil {
 		return c
 	}
 	if len(d.schemas) == maxConnectSchemas {
 		clear(d.schemas)
 	}
-	s := connectShape(schema)
+	s := dataTypeOfConnectSchema(schema)
 	of := func(layer *dataType) map[string]func([]byte) ([]byte, error) {
 		out := map[string]func([]byte) ([]byte, error){}
 		for _, c := range d.f.schema.Fields() {
 			switch _, found := layer.findNestedField(c.Name, nil); {
 			case found == nil:
 			case found.kind == kindDecimal && (arrow.IsInteger(c.Type.ID()) || arrow.IsFloating(c.Type.ID()) || d.f.current):
-				out[c.Name] = found.connectDecimal
+				out[c.Name] = found.connectDecimalToJSON
 			case found.kind == kindTime && found.unit > 0 && c.Type.ID() == arrow.TIMESTAMP:
-				out[c.Name] = func(text []byte) ([]byte, error) { return found.connectTime(text, d.f.current) }
+				out[c.Name] = func(text []byte) ([]byte, error) { return found.connectTimeToJSON(text, d.f.current) }
 			}
 		}
 		return out
@@ -215,8 +215,8 @@ func (d *jsonDecoder) convertersOf(schema []byte) *connectConverters {
 	return c
 }
 
-// connectDecimal converts a Kafka Connect decimal to a JSON number. By default, Connect writes the digits in base64.
-func (s *dataType) connectDecimal(text []byte) ([]byte, error) {
+// connectDecimalToJSON converts a Kafka Connect decimal to a JSON number. By default, Connect writes the digits in base64.
+func (s *dataType) connectDecimalToJSON(text []byte) ([]byte, error) {
 	d := struct {
 		Scale int    `json:"scale"`
 		Value []byte `json:"value"`
@@ -236,14 +236,14 @@ func (s *dataType) connectDecimal(text []byte) ([]byte, error) {
 	return decimalText(d.Value, d.Scale)
 }
 
-// connectTime converts a Unix time in the schema's unit to a JSON string in RFC 3339 format. If current is true, an
+// connectTimeToJSON converts a Unix time in the schema's unit to a JSON string in RFC 3339 format. If current is true, an
 // infinite time becomes null.
-func (s *dataType) connectTime(text []byte, current bool) ([]byte, error) {
+func (s *dataType) connectTimeToJSON(text []byte, current bool) ([]byte, error) {
 	n, notWhole := strconv.ParseInt(string(text), 10, 64)
 	if notWhole != nil {
 		return text, nil
 	}
-	if current && isInfinite(n, s.unit) {
+	if current && isInfiniteTime(n, s.unit) {
 		return []byte("null"), nil
 	}
 	micros, err := file.UnixMicros(n, 0, s.unit)

@@ -25,8 +25,8 @@ type connectSchema struct {
 	} `json:"parameters"`
 }
 
-// connectShape returns the shape of a Connect schema. If text is not such a schema, the shape has no fields.
-func connectShape(text []byte) *dataType {
+// dataTypeOfConnectSchema returns the shape of a Connect schema. If text is not such a schema, the shape has no fields.
+func dataTypeOfConnectSchema(text []byte) *dataType {
 	var c connectSchema
 	if bytes.Count(text, []byte("{")) > maxFields || json.Unmarshal(text, &c) != nil {
 		return &dataType{}
@@ -40,7 +40,7 @@ var connectKinds = map[string]valueKind{
 }
 
 func (c *connectSchema) toDataType() *dataType {
-	s := &dataType{name: c.Type, unit: timeUnit(c.Name), local: isLocalTime(c.Name), kind: connectKinds[c.Type]}
+	s := &dataType{name: c.Type, unit: logicalTimeUnit(c.Name), local: isLocalTimeType(c.Name), kind: connectKinds[c.Type]}
 	switch {
 	case c.Name == "org.apache.kafka.connect.data.Decimal":
 		var err error
@@ -49,13 +49,13 @@ func (c *connectSchema) toDataType() *dataType {
 			s.scale = anyScale
 		}
 		precision, _ := c.Parameters.Precision.Int64()
-		s.wide = isWide(s.scale, precision)
+		s.wide = mayOverflowInt64(s.scale, precision)
 	case c.Name == variableDecimal:
 		s.kind, s.scale = kindDecimal, anyScale
-	case s.unit > 0 || isTimeText(c.Name):
+	case s.unit > 0 || isTextTimeType(c.Name):
 		s.kind = kindTime
 	case c.Type == "array" && c.Items != nil:
-		s.kind, s.name = listOf(c.Items.toDataType().kind), "array of "+c.Items.Type
+		s.kind, s.name = listKindOf(c.Items.toDataType().kind), "array of "+c.Items.Type
 	case s.kind == kindRecord:
 		for i := range c.Fields {
 			s.fields = append(s.fields, field{name: c.Fields[i].Field, shape: c.Fields[i].toDataType()})
@@ -64,20 +64,20 @@ func (c *connectSchema) toDataType() *dataType {
 	return s
 }
 
-// jsonShape returns the shape of JSON records, ignoring Connect's envelope. It uses the schema of the last record that
+// inferJSONDataType returns the shape of JSON records, ignoring Connect's envelope. It uses the schema of the last record that
 // has one, and otherwise infers the shape from the values of all records. If current is true, the markers
 // for missing values do not count.
-func jsonShape(records [][]byte, current bool) *dataType {
+func inferJSONDataType(records [][]byte, current bool) *dataType {
 	inferred, o := &dataType{kind: kindRecord, name: "object"}, jsonTypeInference{current: current, members: map[memberKey]*dataType{}}
 	for i := range records {
-		if schema, _, ok := connectParts(records[len(records)-1-i]); ok {
-			if s := connectShape(schema); len(s.fields) > 0 {
+		if schema, _, ok := splitConnectEnvelope(records[len(records)-1-i]); ok {
+			if s := dataTypeOfConnectSchema(schema); len(s.fields) > 0 {
 				return s
 			}
 		}
 	}
 	for _, record := range records {
-		if _, payload, ok := connectParts(record); ok {
+		if _, payload, ok := splitConnectEnvelope(record); ok {
 			record = payload
 		}
 		if record = bytes.TrimSpace(record); isObject(record) {
@@ -104,7 +104,7 @@ type memberKey struct {
 // isMarker reports whether a JSON value stands for no value, or fits a column of any type.
 func (o *jsonTypeInference) isMarker(text []byte) bool {
 	text = bytes.Trim(text, `"`)
-	return o.current && len(text) > 0 && (isPlaceholder(text) || file.IsInfinity(text) || bytes.EqualFold(text, []byte("NaN")))
+	return o.current && len(text) > 0 && (isDebeziumPlaceholder(text) || file.IsInfinity(text) || bytes.EqualFold(text, []byte("NaN")))
 }
 
 // widenForValue widens an inferred shape so that it holds a JSON value.
@@ -149,8 +149,8 @@ func (o *jsonTypeInference) widenForValue(s *dataType, text []byte, depth int) {
 	})
 }
 
-// readQuoted gives the inferred fields whose texts are all numbers, or all booleans, the kind that they have in a file.
-func (s *dataType) readQuoted() {
+// inferKindsOfQuotedValues gives the inferred fields whose texts are all numbers, or all booleans, the kind that they have in a file.
+func (s *dataType) inferKindsOfQuotedValues() {
 	for _, l := range s.leaves() {
 		if of := l.shape; of.marked && of.name == alwaysEmpty {
 			of.kind, of.name = kindText, "value"

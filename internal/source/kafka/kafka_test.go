@@ -48,7 +48,7 @@ func stream(t testing.TB, cfg kafka.Config) *kafka.Stream {
 }
 
 func TestConformance(t *testing.T) {
-	testrun.FewChecks(t, testrun.SlowSize(t, 20, 100))
+	testrun.LimitPropertyChecks(t, testrun.SlowSize(t, 20, 100))
 	brokers := map[source.Stream][]string{}
 	open := func(t *testing.T, mem memory.Allocator) source.Stream {
 		c := cluster(t)

@@ -13,10 +13,10 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// withZones returns columns with a Zone for each timestamp column whose sampled times have no offset from UTC. Such a
+// addZonesForLocalTimes returns columns with a Zone for each timestamp column whose sampled times have no offset from UTC. Such a
 // column holds local times, as it would if it came from a file. jobZone is the job's time.zone. Only with a job's zone
 // can a column also hold a mix of both kinds.
-func (f *recordFormat) withZones(columns []tidemill.ColumnSpec, jobZone string, records []*kgo.Record) ([]tidemill.ColumnSpec, error) {
+func (f *recordFormat) addZonesForLocalTimes(columns []tidemill.ColumnSpec, jobZone string, records []*kgo.Record) ([]tidemill.ColumnSpec, error) {
 	open := func(c tidemill.ColumnSpec) bool { return c.Type == "timestamp" && c.Zone == "" }
 	if !slices.ContainsFunc(columns, open) {
 		return columns, nil
@@ -27,13 +27,13 @@ func (f *recordFormat) withZones(columns []tidemill.ColumnSpec, jobZone string, 
 	if err != nil {
 		return nil, err
 	}
-	shifted.zones = slices.Repeat([]*zone.Clock{other}, len(columns))
-	inUTC, err := f.decodeAll(records)
+	shifted.zones = slices.Repeat([]*zone.Converter{other}, len(columns))
+	inUTC, err := f.decodeValidRecords(records)
 	if err != nil {
 		return nil, err
 	}
 	defer inUTC.Release()
-	inOther, err := shifted.decodeAll(records)
+	inOther, err := shifted.decodeValidRecords(records)
 	if err != nil {
 		return nil, err
 	}
@@ -58,8 +58,8 @@ func (f *recordFormat) withZones(columns []tidemill.ColumnSpec, jobZone string, 
 	return columns, nil
 }
 
-// decodeAll returns the rows of the records that can be read. The caller releases them.
-func (f *recordFormat) decodeAll(records []*kgo.Record) (arrow.RecordBatch, error) {
+// decodeValidRecords returns the rows of the records that can be read. The caller releases them.
+func (f *recordFormat) decodeValidRecords(records []*kgo.Record) (arrow.RecordBatch, error) {
 	d, err := f.decoder(memory.DefaultAllocator)
 	if err != nil {
 		return nil, err

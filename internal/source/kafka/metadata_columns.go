@@ -30,11 +30,13 @@ const (
 	headerPrefix    = "_headers."
 )
 
-func isMetadata(name string) bool {
-	return name == timestampColumn || isKey(name) || strings.HasPrefix(name, headerPrefix)
+func isMetadataColumn(name string) bool {
+	return name == timestampColumn || isKeyColumn(name) || strings.HasPrefix(name, headerPrefix)
 }
 
-func isKey(name string) bool { return name == keyColumn || strings.HasPrefix(name, keyColumn+".") }
+func isKeyColumn(name string) bool {
+	return name == keyColumn || strings.HasPrefix(name, keyColumn+".")
+}
 
 // keySchemaHeader is like valueSchemaHeader, for the key.
 const keySchemaHeader = "__key_schema_id"
@@ -48,8 +50,8 @@ func (f *recordFormat) keyFormat() *recordFormat {
 	}}
 }
 
-// keyRecord returns a record whose value is the key of r.
-func keyRecord(r *kgo.Record) *kgo.Record {
+// recordWithKeyAsValue returns a record whose value is the key of r.
+func recordWithKeyAsValue(r *kgo.Record) *kgo.Record {
 	key := &kgo.Record{Topic: r.Topic, Value: r.Key}
 	for _, h := range r.Headers {
 		if h.Key == keySchemaHeader {
@@ -59,11 +61,11 @@ func keyRecord(r *kgo.Record) *kgo.Record {
 	return key
 }
 
-// keyRecords applies keyRecord to the records that have a key.
-func keyRecords(records []*kgo.Record) (keys []*kgo.Record) {
+// recordsWithKeyAsValue applies recordWithKeyAsValue to the records that have a key.
+func recordsWithKeyAsValue(records []*kgo.Record) (keys []*kgo.Record) {
 	for _, r := range records {
 		if len(r.Key) > 0 {
-			keys = append(keys, keyRecord(r))
+			keys = append(keys, recordWithKeyAsValue(r))
 		}
 	}
 	return keys
@@ -79,7 +81,7 @@ type metadataWriter struct {
 }
 
 func newMetadataWriter(keys *recordFormat, names []string) *metadataWriter {
-	w := &metadataWriter{keys: keys, wanted: map[string]bool{}, wantsKey: slices.ContainsFunc(names, isKey), layouts: map[recordType]*keyLayout{}}
+	w := &metadataWriter{keys: keys, wanted: map[string]bool{}, wantsKey: slices.ContainsFunc(names, isKeyColumn), layouts: map[recordType]*keyLayout{}}
 	for _, name := range names {
 		w.wanted[name] = true
 	}
@@ -103,7 +105,7 @@ func (w *metadataWriter) encodeMetadata(r *kgo.Record) (_ []byte, err error) {
 	if w.wantsKey && len(r.Key) > 0 {
 		var key []byte
 		if key, err = w.keyAsJSON(r); err == nil {
-			w.writeIfSelected(keyColumn, wholeKey(key))
+			w.writeIfSelected(keyColumn, keyAsSingleValue(key))
 			w.writeSelectedMembers(keyColumn, key)
 		}
 	}
@@ -135,9 +137,9 @@ func (w *metadataWriter) writeSelectedMembers(within string, object []byte) {
 // keyAsJSON returns the key of r as a JSON value, without Kafka Connect's envelope.
 func (w *metadataWriter) keyAsJSON(r *kgo.Record) ([]byte, error) {
 	if w.keys != nil {
-		return w.registeredKey(keyRecord(r))
+		return w.decodeKeyWithSchema(recordWithKeyAsValue(r))
 	}
-	text := jsonValue(&kgo.Record{Value: r.Key})
+	text := recordJSONText(&kgo.Record{Value: r.Key})
 	if len(text) == 0 || text[0] != '{' && text[0] != '"' || !utf8.Valid(text) || !json.Valid(text) {
 		return bytesAsJSON(r.Key), nil
 	}
@@ -149,9 +151,9 @@ func (w *metadataWriter) keyAsJSON(r *kgo.Record) ([]byte, error) {
 	return text, nil
 }
 
-// wholeKey returns a key as one JSON value other than an object. An object with one member stands for that member's
+// keyAsSingleValue returns a key as one JSON value other than an object. An object with one member stands for that member's
 // value, and any other for its own text.
-func wholeKey(key []byte) []byte {
+func keyAsSingleValue(key []byte) []byte {
 	var values [][]byte
 	file.ForEachJSONMember(key, func(_, value []byte) { values = append(values, value) })
 	if len(values) == 1 {
@@ -165,13 +167,13 @@ func wholeKey(key []byte) []byte {
 
 // keyLayout binds each field of a key's type to the slot with its index.
 type keyLayout struct {
-	root   binding
+	root   fieldBinding
 	leaves []leaf
 }
 
-// registeredKey decodes a key with its schema, and returns its fields as a JSON object.
-func (w *metadataWriter) registeredKey(key *kgo.Record) ([]byte, error) {
-	t, record, err := w.keys.typeOf(key)
+// decodeKeyWithSchema decodes a key with its schema, and returns its fields as a JSON object.
+func (w *metadataWriter) decodeKeyWithSchema(key *kgo.Record) ([]byte, error) {
+	t, record, err := w.keys.resolveRecordType(key)
 	if errors.As(err, new(skippedError)) { // a branch of a union that is not a record
 		return []byte("null"), nil
 	} else if err != nil {
@@ -266,7 +268,7 @@ type metadataDecoder struct {
 func newMetadataDecoder(f *recordFormat, mem memory.Allocator) (_ *metadataDecoder, err error) {
 	d, names := &metadataDecoder{}, []string(nil)
 	for i, c := range f.columns {
-		names, d.needsKey = append(names, c.Name), d.needsKey || isKey(c.Name) && !c.Unused
+		names, d.needsKey = append(names, c.Name), d.needsKey || isKeyColumn(c.Name) && !c.Unused
 		if c.Name == timestampColumn {
 			f.units[i] = time.Millisecond
 		}

@@ -33,7 +33,7 @@ func (t *protoType) name() string {
 // hasPositionalNumbers reports whether Kafka Connect's converter has made the message. It numbers the fields by their position,
 // so a table's columns get other numbers when one is dropped.
 func (t *protoType) hasPositionalNumbers() bool {
-	return t.shape.isChange() || t.name() == "Value" || strings.HasPrefix(t.name(), "ConnectDefault")
+	return t.shape.isDebeziumEnvelope() || t.name() == "Value" || strings.HasPrefix(t.name(), "ConnectDefault")
 }
 
 // messageDataType returns the shape of a message with all its fields. known caches the shapes by message name, which lets
@@ -51,7 +51,7 @@ func messageDataType(m protoreflect.MessageDescriptor, known map[protoreflect.Fu
 		case fd.IsMap():
 			inner = &dataType{name: "map"}
 		case fd.IsList():
-			inner = &dataType{kind: listOf(inner.kind), name: "repeated " + inner.name}
+			inner = &dataType{kind: listKindOf(inner.kind), name: "repeated " + inner.name}
 		}
 		s.fields = append(s.fields, field{name: string(fd.Name()), shape: inner, number: int(fd.Number())})
 	}
@@ -64,7 +64,7 @@ func itemDataType(fd protoreflect.FieldDescriptor, known map[protoreflect.FullNa
 	if m == nil {
 		return &dataType{kind: scalarKind(fd.Kind()), name: fd.Kind().String(), wide: fd.Kind() == protoreflect.Uint64Kind || fd.Kind() == protoreflect.Fixed64Kind}
 	}
-	switch name := string(m.FullName()); wellKnown(m) {
+	switch name := string(m.FullName()); classifyWellKnownType(m) {
 	case protoWrapper:
 		return itemDataType(m.Fields().Get(0), known)
 	case protoTimestamp, protoDate:
@@ -110,8 +110,8 @@ const (
 	protoOpaque // a type such as Any or Struct, whose content the schema does not describe
 )
 
-// wellKnown classifies a message type. Any schema may use these names, so the fields are checked too.
-func wellKnown(m protoreflect.MessageDescriptor) int {
+// classifyWellKnownType classifies a message type. Any schema may use these names, so the fields are checked too.
+func classifyWellKnownType(m protoreflect.MessageDescriptor) int {
 	has := func(k protoreflect.Kind, names ...protoreflect.Name) bool {
 		for _, name := range names {
 			if fd := m.Fields().ByName(name); fd == nil || fd.Kind() != k || fd.IsList() {
@@ -145,7 +145,7 @@ func wellKnown(m protoreflect.MessageDescriptor) int {
 	return protoOrdinary
 }
 
-func (t *protoType) read(record []byte, b *binding, values []fieldValue) error {
+func (t *protoType) read(record []byte, b *fieldBinding, values []fieldValue) error {
 	m := dynamicpb.NewMessage(t.message)
 	selected, err := appendSelectedFields(make([]byte, 0, min(len(record), 1<<10)), record, t.message, b, values)
 	if err == nil {
@@ -154,12 +154,12 @@ func (t *protoType) read(record []byte, b *binding, values []fieldValue) error {
 	if err != nil {
 		return fmt.Errorf("it is not a valid %s message: %w", t.message.FullName(), err)
 	}
-	return readMessage(m, t.shape, b, values)
+	return readProtoFields(m, t.shape, b, values)
 }
 
 // appendSelectedFields appends the fields of an encoded message that b selects to dst. The library would decode all fields, and needs
 // hundreds of bytes for each nested message. A text that is not UTF-8 is left out, and marked as faulty in values.
-func appendSelectedFields(dst, message []byte, md protoreflect.MessageDescriptor, b *binding, values []fieldValue) ([]byte, error) {
+func appendSelectedFields(dst, message []byte, md protoreflect.MessageDescriptor, b *fieldBinding, values []fieldValue) ([]byte, error) {
 	var required []protowire.Number
 	for len(message) > 0 {
 		number, wire, tag := protowire.ConsumeTag(message)
@@ -229,8 +229,8 @@ func errWireType(fd protoreflect.FieldDescriptor) error {
 	return fmt.Errorf("field %q is not encoded as %s: the record was written with another schema", fd.Name(), fd.Kind())
 }
 
-// readMessage copies the fields of the Protobuf message m that b selects into their elements of values.
-func readMessage(m protoreflect.Message, s *dataType, b *binding, values []fieldValue) error {
+// readProtoFields copies the fields of the Protobuf message m that b selects into their elements of values.
+func readProtoFields(m protoreflect.Message, s *dataType, b *fieldBinding, values []fieldValue) error {
 	if err := checkWireTypes(m); err != nil {
 		return err
 	}
@@ -245,9 +245,9 @@ func readMessage(m protoreflect.Message, s *dataType, b *binding, values []field
 		own := s.fields[i].shape
 		if own.kind != kindRecord {
 			v := &values[inner.slots[0]]
-			v.fault = cmp.Or(v.fault, v.setField(fd, m.Get(fd), own))
+			v.fault = cmp.Or(v.fault, v.setFromProtoField(fd, m.Get(fd), own))
 			inner.copyToOtherSlots(values)
-		} else if err := readMessage(m.Get(fd).Message(), own, inner, values); err != nil {
+		} else if err := readProtoFields(m.Get(fd).Message(), own, inner, values); err != nil {
 			return fmt.Errorf("field %q: %w", fd.Name(), err)
 		}
 	}
@@ -270,17 +270,17 @@ func checkWireTypes(m protoreflect.Message) error {
 	return nil
 }
 
-func (v *fieldValue) setField(fd protoreflect.FieldDescriptor, from protoreflect.Value, s *dataType) error {
+func (v *fieldValue) setFromProtoField(fd protoreflect.FieldDescriptor, from protoreflect.Value, s *dataType) error {
 	if !fd.IsList() {
-		return v.setProto(fd, from)
+		return v.setFromProtoValue(fd, from)
 	}
 	v.kind = s.kind
 	for i := range from.List().Len() {
 		var item fieldValue
-		if err := item.setProto(fd, from.List().Get(i)); err != nil {
+		if err := item.setFromProtoValue(fd, from.List().Get(i)); err != nil {
 			return err
 		}
-		v.add(&item)
+		v.appendListItem(&item)
 		if v.fault != nil {
 			break
 		}
@@ -288,10 +288,10 @@ func (v *fieldValue) setField(fd protoreflect.FieldDescriptor, from protoreflect
 	return v.fault
 }
 
-// setProto sets v to one value of a field.
-func (v *fieldValue) setProto(fd protoreflect.FieldDescriptor, from protoreflect.Value) error {
+// setFromProtoValue sets v to one value of a field.
+func (v *fieldValue) setFromProtoValue(fd protoreflect.FieldDescriptor, from protoreflect.Value) error {
 	if fd.Message() != nil {
-		return v.setWellKnown(from.Message())
+		return v.setFromWellKnownType(from.Message())
 	}
 	switch v.kind = scalarKind(fd.Kind()); fd.Kind() {
 	case protoreflect.BoolKind:
@@ -323,15 +323,15 @@ func (v *fieldValue) setProto(fd protoreflect.FieldDescriptor, from protoreflect
 	return nil
 }
 
-func (v *fieldValue) setWellKnown(m protoreflect.Message) error {
+func (v *fieldValue) setFromWellKnownType(m protoreflect.Message) error {
 	if err := checkWireTypes(m); err != nil {
 		return err
 	}
 	fields := m.Descriptor().Fields()
 	get := func(name protoreflect.Name) protoreflect.Value { return m.Get(fields.ByName(name)) }
-	switch wellKnown(m.Descriptor()) {
+	switch classifyWellKnownType(m.Descriptor()) {
 	case protoWrapper:
-		return v.setProto(fields.Get(0), get("value"))
+		return v.setFromProtoValue(fields.Get(0), get("value"))
 	case protoTimestamp:
 		seconds := get("seconds").Int()
 		if math.Abs(float64(seconds)) > 1e12 {

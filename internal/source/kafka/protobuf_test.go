@@ -92,7 +92,7 @@ func TestProtobuf(t *testing.T) {
 	_, typ, _ := parseProto(protoWide, "", true)
 	columns, leaves := columnsForType(typ.describe(), nil)
 	const want = "tags (map), pairs (repeated message), extra (google.protobuf.Any), parent (a record that contains itself)"
-	if notes := leftOut(leaves, columns); len(notes) != 1 || !strings.HasSuffix(notes[0], want) {
+	if notes := omittedFieldNotes(leaves, columns); len(notes) != 1 || !strings.HasSuffix(notes[0], want) {
 		t.Errorf("notes %q, want %s", notes, want)
 	}
 	for _, c := range [][3]string{

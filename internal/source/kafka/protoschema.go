@@ -124,7 +124,7 @@ func compileProto(ctx context.Context, text string, imports map[string]string, c
 		if !current {
 			return protocompile.SearchResult{Source: strings.NewReader(source)}, nil
 		}
-		file, err := parseForDecoding(path, source)
+		file, err := parseAndStripProto(path, source)
 		return protocompile.SearchResult{ParseResult: file}, err
 	}
 	compiler := protocompile.Compiler{Resolver: protocompile.WithStandardImports(protocompile.ResolverFunc(resolve)), MaxParallelism: 1}
@@ -149,9 +149,9 @@ var (
 	only2024    = regexp.MustCompile(`\b(?:export|local)\s+(message|enum)\b|\bimport\s+option\s+["'][^"']*["']\s*;`)
 )
 
-// parseForDecoding parses a .proto file, and drops its services, extensions, and the options that do not affect decoding.
+// parseAndStripProto parses a .proto file, and drops its services, extensions, and the options that do not affect decoding.
 // Kafka Connect's converter sets custom options without importing them.
-func parseForDecoding(path, source string) (parser.Result, error) {
+func parseAndStripProto(path, source string) (parser.Result, error) {
 	if edition2024.MatchString(source) {
 		source = only2024.ReplaceAllString(edition2024.ReplaceAllString(source, `edition = "2023"`), "$1")
 	}
@@ -177,7 +177,7 @@ func parseForDecoding(path, source string) (parser.Result, error) {
 		if fd := m.Descriptor().Fields().ByName("uninterpreted_option"); fd != nil && m.Has(fd) {
 			options, kept := m.Mutable(fd).List(), 0
 			for i := range options.Len() {
-				if o, ok := options.Get(i).Message().Interface().(*descriptorpb.UninterpretedOption); ok && affectsDecoding(o) {
+				if o, ok := options.Get(i).Message().Interface().(*descriptorpb.UninterpretedOption); ok && optionAffectsDecoding(o) {
 					options.Set(kept, options.Get(i))
 					kept++
 				}
@@ -188,7 +188,7 @@ func parseForDecoding(path, source string) (parser.Result, error) {
 	})
 }
 
-func affectsDecoding(o *descriptorpb.UninterpretedOption) bool {
+func optionAffectsDecoding(o *descriptorpb.UninterpretedOption) bool {
 	var parts []string
 	for _, part := range o.GetName() {
 		if part.GetIsExtension() {

@@ -19,7 +19,7 @@ import (
 type arrowReader struct {
 	part *partition
 	a    *prefetcher
-	cur  *rows.Cursor // the caller's read position; used only by the caller's goroutine
+	cur  *rows.BatchCursor // the caller's read position; used only by the caller's goroutine
 
 	// The following fields are used only by the prefetcher's goroutine.
 	expect   int64 // next row offset to queue; the next frame must contain it
@@ -30,7 +30,7 @@ type arrowReader struct {
 // which is the argument at. end is the last known end of the partition.
 func newArrowReader(p *partition, offset, at, end int64) *arrowReader {
 	a := p.t.s.newPrefetcher(p.t.name, p.t.id, p.p, false, at, max(offset, end))
-	r := &arrowReader{part: p, a: a, cur: rows.NewCursor(p.p, offset, p.t.s.cfg.Mem), expect: offset, decoders: frame.NewDecoders(p.t.schemaOf, p.t.s.cfg.Mem)}
+	r := &arrowReader{part: p, a: a, cur: rows.NewBatchCursor(p.p, offset, p.t.s.cfg.Mem), expect: offset, decoders: frame.NewDecoders(p.t.schemaOf, p.t.s.cfg.Mem)}
 	a.decode = r.decode
 	a.free = r.decoders.Release
 	a.start()
@@ -105,13 +105,13 @@ func (r *arrowReader) checkRetained(ctx context.Context, offset int64) error {
 
 // Next implements source.Reader.
 func (r *arrowReader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
-	fetch := func(int64) (rows.Piece, bool) {
+	fetch := func(int64) (rows.AppendedPiece, bool) {
 		b, ok := r.a.take()
 		if len(b.Bad) > 0 {
 			b.Rows.Release()
-			return rows.Piece{First: b.Range.First, Lost: b.Range.Next - b.Range.First, Why: b.Bad[0].Reason}, ok
+			return rows.AppendedPiece{First: b.Range.First, Lost: b.Range.Next - b.Range.First, Why: b.Bad[0].Reason}, ok
 		}
-		return rows.Piece{First: b.Range.First, Rows: b.Rows, Appended: b.Appended, Write: b.write}, ok
+		return rows.AppendedPiece{First: b.Range.First, Rows: b.Rows, Appended: b.Appended, Write: b.write}, ok
 	}
 	for {
 		b, ok, err := r.cur.Next(limit, fetch, r.part.t.schema)
@@ -148,8 +148,8 @@ func (r *arrowReader) Close() error {
 	return nil
 }
 
-// plainReader implements source.Reader for a topic of plain records.
-type plainReader struct {
+// plainRecordReader implements source.Reader for a topic of plain records.
+type plainRecordReader struct {
 	p      int
 	a      *prefetcher
 	dec    recordDecoder // decoder of the records; used only by the prefetcher's goroutine
@@ -163,13 +163,13 @@ type plainReader struct {
 	quiet bool
 }
 
-func newPlainReader(t *plainTopic, p int, offset, end int64) (*plainReader, error) {
+func newPlainRecordReader(t *plainRecordTopic, p int, offset, end int64) (*plainRecordReader, error) {
 	dec, err := t.s.plain.decoder(t.s.cfg.Mem)
 	if err != nil {
 		return nil, err
 	}
 	a := t.s.newPrefetcher(t.name, t.id, p, t.s.cfg.Spec.Compacted, offset, max(offset, end))
-	r := &plainReader{p: p, a: a, dec: dec, format: t.s.plain, pos: offset, name: t.name}
+	r := &plainRecordReader{p: p, a: a, dec: dec, format: t.s.plain, pos: offset, name: t.name}
 	r.quiet = t.s.cfg.Spec.Compacted && t.s.cfg.Spec.Deletes == ""
 	a.decode, a.free = r.decode, dec.Release
 	a.start()
@@ -177,7 +177,7 @@ func newPlainReader(t *plainTopic, p int, offset, end int64) (*plainReader, erro
 }
 
 // decode converts the records in [from, got.next) to one batch, which may have no rows.
-func (r *plainReader) decode(ctx context.Context, got fetchResult, from int64) ([]decodedBatch, error) {
+func (r *plainRecordReader) decode(ctx context.Context, got fetchResult, from int64) ([]decodedBatch, error) {
 	// Fetch the schemas before decoding, so that a registry outage causes a retry instead of bad records.
 	if err := r.format.fetchSchemas(ctx, got.records); err != nil {
 		return nil, err
@@ -212,7 +212,7 @@ func (r *plainReader) decode(ctx context.Context, got fetchResult, from int64) (
 }
 
 // Next implements source.Reader.
-func (r *plainReader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
+func (r *plainRecordReader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
 	for r.cur.Rows == nil {
 		b, ok := r.a.take()
 		if ok {
@@ -240,7 +240,7 @@ func (r *plainReader) Next(ctx context.Context, limit int) (tidemill.Batch, erro
 }
 
 // AppendStamps implements source.StampReader.
-func (r *plainReader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
+func (r *plainRecordReader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp {
 	for _, t := range r.last {
 		dst = append(dst, source.WriteStamp{Time: t, Of: source.OwnTime})
 	}
@@ -248,7 +248,7 @@ func (r *plainReader) AppendStamps(dst []source.WriteStamp) []source.WriteStamp 
 }
 
 // Buffered implements source.Reader.
-func (r *plainReader) Buffered() (int, int64) {
+func (r *plainRecordReader) Buffered() (int, int64) {
 	n, end := r.a.buffered()
 	if r.cur.Rows != nil {
 		n += int(r.cur.Rows.NumRows())
@@ -257,10 +257,10 @@ func (r *plainReader) Buffered() (int, int64) {
 }
 
 // Position implements source.Reader.
-func (r *plainReader) Position() int64 { return r.pos }
+func (r *plainRecordReader) Position() int64 { return r.pos }
 
 // Close implements source.Reader.
-func (r *plainReader) Close() error {
+func (r *plainRecordReader) Close() error {
 	r.a.close()
 	if r.cur.Rows != nil {
 		r.cur.Rows.Release()

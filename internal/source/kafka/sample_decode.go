@@ -69,7 +69,7 @@ func (tr *decodedSample) explainNoUsableRows(f *recordFormat, records []*kgo.Rec
 // describeEmptyColumn formats the name of a column that has no value in the sample, for an error message. If the records have no
 // such field, it adds a suggestion based on the fields that they have.
 func (f *recordFormat) describeEmptyColumn(column string, records []*kgo.Record) string {
-	if s, _ := f.sampleShape(records); s != nil && !isMetadata(column) {
+	if s, _ := f.dataTypeOfSample(records); s != nil && !isMetadataColumn(column) {
 		if _, found, _ := s.fieldForColumn(strings.TrimPrefix(column, "payload."), nil); found == nil {
 			return fmt.Sprintf("%q (%s)", column, s.missingColumnAdvice(column))
 		}

@@ -40,14 +40,14 @@ type schemaRegistry struct {
 	known map[schemaKey]schemaLookup // guarded by mu; cached results of schema lookups
 }
 
-// schemaName identifies the schema of a record, in the form of its URL path in the registry.
-type schemaName string
+// schemaPath identifies the schema of a record, in the form of its URL path in the registry.
+type schemaPath string
 
 // schemaKey identifies a schema for the records of one topic. In a registry with contexts, an id may stand for
 // different schemas in different topics.
 type schemaKey struct {
 	topic string
-	name  schemaName
+	name  schemaPath
 }
 
 // maxLookups is the number of cached results above which those for unknown schemas are dropped.
@@ -105,7 +105,7 @@ const registryHeader = 5
 
 // schemaIDOfRecord returns the id of the schema that a record refers to, and the bytes that follow the id. They are taken from a
 // record header if inHeader is true, and from the record's value otherwise.
-func schemaIDOfRecord(r *kgo.Record) (name schemaName, rest []byte, inHeader, ok bool) {
+func schemaIDOfRecord(r *kgo.Record) (name schemaPath, rest []byte, inHeader, ok bool) {
 	rest = r.Value
 	for _, h := range r.Headers {
 		if h.Key == valueSchemaHeader {
@@ -118,18 +118,18 @@ func schemaIDOfRecord(r *kgo.Record) (name schemaName, rest []byte, inHeader, ok
 }
 
 // parseSchemaID parses the schema id at the start of b: a zero byte and a 32-bit number, or a one byte and a GUID.
-func parseSchemaID(b []byte) (name schemaName, size int, ok bool) {
+func parseSchemaID(b []byte) (name schemaPath, size int, ok bool) {
 	switch {
 	case len(b) >= registryHeader && b[0] == 0:
-		return schemaName("/schemas/ids/" + strconv.FormatUint(uint64(binary.BigEndian.Uint32(b[1:])), 10)), registryHeader, true
+		return schemaPath("/schemas/ids/" + strconv.FormatUint(uint64(binary.BigEndian.Uint32(b[1:])), 10)), registryHeader, true
 	case len(b) >= 1+16 && b[0] == 1:
 		g := b[1:17]
-		return schemaName(fmt.Sprintf("/schemas/guids/%x-%x-%x-%x-%x", g[:4], g[4:6], g[6:8], g[8:10], g[10:])), 17, true
+		return schemaPath(fmt.Sprintf("/schemas/guids/%x-%x-%x-%x-%x", g[:4], g[4:6], g[6:8], g[8:10], g[10:])), 17, true
 	}
 	return "", 0, false
 }
 
-func (n schemaName) String() string {
+func (n schemaPath) String() string {
 	return "schema " + string(n[strings.LastIndexByte(string(n), '/')+1:])
 }
 
@@ -208,7 +208,7 @@ func (g *schemaRegistry) lookUp(ctx context.Context, key schemaKey) (w schemaLoo
 	return w, nil
 }
 
-func (n schemaName) notFound() error { return fmt.Errorf("%s is not in the registry", n) }
+func (n schemaPath) notFound() error { return fmt.Errorf("%s is not in the registry", n) }
 
 // subject returns the subject under which producers register a topic's schemas by default.
 func (g *schemaRegistry) subject(topic string) string {
@@ -219,7 +219,7 @@ func (g *schemaRegistry) subject(topic string) string {
 }
 
 // cachedSchema returns a schema that fetchSchemas has cached, or the reason why it cannot be used.
-func (g *schemaRegistry) cachedSchema(topic string, name schemaName) (writerSchema, error) {
+func (g *schemaRegistry) cachedSchema(topic string, name schemaPath) (writerSchema, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	w, ok := g.known[schemaKey{topic, name}]
@@ -230,7 +230,7 @@ func (g *schemaRegistry) cachedSchema(topic string, name schemaName) (writerSche
 }
 
 // formatOf returns the format of a cached schema, or "".
-func (g *schemaRegistry) formatOf(topic string, name schemaName) string {
+func (g *schemaRegistry) formatOf(topic string, name schemaPath) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.known[schemaKey{topic, name}].format

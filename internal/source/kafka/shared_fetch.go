@@ -80,7 +80,7 @@ const (
 	totalPrefetchBytes, minPrefetchBytes = 256 << 20, 1 << 20
 )
 
-func newPolls(cfg *Config, c *client) *sharedFetcher {
+func newSharedFetcher(cfg *Config, c *client) *sharedFetcher {
 	return &sharedFetcher{c: c, cfg: cfg, pollers: map[pollerKey]*poller{}}
 }
 
@@ -305,7 +305,7 @@ func (l *poller) deliver(all []requestedPartition, resp *kmsg.FetchResponse, err
 		part := a.findInResponse(resp)
 		next, known := a.from, false
 		if part != nil && part.ErrorCode == 0 {
-			next, known = endOfBatches(part.RecordBatches, a.from)
+			next, known = offsetAfterLastBatch(part.RecordBatches, a.from)
 			if full > 1 {
 				// copy, so that this slice does not keep the other partitions' data in memory
 				part.RecordBatches = bytes.Clone(part.RecordBatches)
@@ -355,9 +355,9 @@ func (a *requestedPartition) findInResponse(resp *kmsg.FetchResponse) *kmsg.Fetc
 	return nil
 }
 
-// endOfBatches returns the offset after the last complete record batch in a response to a fetch from offset. known is
+// offsetAfterLastBatch returns the offset after the last complete record batch in a response to a fetch from offset. known is
 // false for message formats before Kafka 0.11, which do not state it.
-func endOfBatches(in []byte, offset int64) (next int64, known bool) {
+func offsetAfterLastBatch(in []byte, offset int64) (next int64, known bool) {
 	for next = offset; len(in) > batchMagic; {
 		size := int(int32(binary.BigEndian.Uint32(in[8:]))) + 12
 		if in[batchMagic] != 2 || size < batchHeader {

@@ -71,7 +71,7 @@ func TestWriteTooLargeForTheBroker(t *testing.T) {
 	})
 	rec := ids(info.Schema, 0, 2)
 	defer rec.Release()
-	if _, err := source.AppendWrite(ctx, top, 0, rec, "", source.Write{Time: 1, Of: 2, Index: []int32{0, 1}}); err != nil || !refused.Load() {
+	if _, err := source.AppendWithWriteHeader(ctx, top, 0, rec, "", source.Write{Time: 1, Of: 2, Index: []int32{0, 1}}); err != nil || !refused.Load() {
 		t.Fatalf("refused: %v, error: %v", refused.Load(), err)
 	}
 	if got := sourcetest.ReadStamps(ctx, t, top, 0, 0, 10); len(got) != 2 || got[0].Of != source.AppendTime {

@@ -67,7 +67,7 @@ func newStream(cfg Config) (*Stream, error) {
 		s.c.Close()
 		return nil, err
 	}
-	s.polls = newPolls(&s.cfg, waits)
+	s.polls = newSharedFetcher(&s.cfg, waits)
 	return s, nil
 }
 
@@ -89,11 +89,11 @@ func (s *Stream) checkName(name string) error {
 	if s.plain == nil {
 		most -= len(indexSuffix)
 	}
-	return source.CheckNameWithin("topic", name, most)
+	return source.CheckNameWithMaxLength("topic", name, most)
 }
 
-// readOnly returns the error for a write operation on a topic of plain records.
-func (s *Stream) readOnly(what string) error {
+// readOnlyError returns the error for a write operation on a topic of plain records.
+func (s *Stream) readOnlyError(what string) error {
 	return tidemill.Invalid("%s: a Kafka topic of %s records is read-only, because duplicate writes cannot be detected in it",
 		"produce with the program that owns the topic; or use format: arrow, into which `tidemill produce --kafka` writes each row once", what, s.cfg.format())
 }
@@ -101,13 +101,13 @@ func (s *Stream) readOnly(what string) error {
 // Create implements source.Stream. For format arrow it creates the topic and its index, and adopts an existing Kafka
 // topic if that is empty. A topic of plain records must already exist.
 func (s *Stream) Create(ctx context.Context, name string, partitions int, schema *arrow.Schema) (source.Topic, error) {
-	if err := errors.Join(s.checkName(name), source.CheckPartitions(name, partitions), s.checkOpen()); err != nil {
+	if err := errors.Join(s.checkName(name), source.CheckPartitionCount(name, partitions), s.checkOpen()); err != nil {
 		return nil, err
 	}
 	if s.plain != nil {
 		t, err := s.Open(ctx, name)
 		if errors.Is(err, tidemill.ErrNotFound) && schema != nil {
-			err = s.readOnly("create topic " + name)
+			err = s.readOnlyError("create topic " + name)
 		}
 		if err != nil {
 			return nil, err
@@ -116,7 +116,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 		if err != nil {
 			return nil, err
 		}
-		if err := source.CheckExisting(name, in.Partitions, partitions); err != nil {
+		if err := source.CheckSamePartitionCount(name, in.Partitions, partitions); err != nil {
 			return nil, err
 		}
 		if schema != nil {
@@ -132,14 +132,14 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 			return nil, fmt.Errorf("topic %q: %w", name, err)
 		}
 	}
-	t, err := s.openArrow(ctx, name)
+	t, err := s.openArrowTopic(ctx, name)
 	if errors.Is(err, tidemill.ErrNotFound) && schema != nil {
 		t, err = s.createWithIndex(ctx, name, partitions, schema)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err := source.CheckExisting(name, len(t.knownPartitions()), partitions); err != nil {
+	if err := source.CheckSamePartitionCount(name, len(t.knownPartitions()), partitions); err != nil {
 		return nil, err
 	}
 	if schema != nil {
@@ -152,7 +152,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 
 // createWithIndex creates a topic and its index, or completes a creation that was interrupted.
 func (s *Stream) createWithIndex(ctx context.Context, name string, partitions int, schema *arrow.Schema) (*arrowTopic, error) {
-	edit, err := newSchemaEdit(schema)
+	edit, err := newSchemaVersion(schema)
 	if err != nil {
 		return nil, err
 	}
@@ -167,7 +167,7 @@ func (s *Stream) createWithIndex(ctx context.Context, name string, partitions in
 	if err != nil {
 		return nil, err
 	}
-	if err := source.CheckExisting(name, len(data.leaders), partitions); err != nil {
+	if err := source.CheckSamePartitionCount(name, len(data.leaders), partitions); err != nil {
 		return nil, err
 	}
 	for p := range data.leaders {
@@ -228,7 +228,7 @@ func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
 		return nil, err
 	}
 	if s.plain == nil {
-		t, err := s.openArrow(ctx, name)
+		t, err := s.openArrowTopic(ctx, name)
 		if err != nil {
 			return nil, err
 		}
@@ -236,12 +236,12 @@ func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
 	}
 	m, err := s.c.fetchTopicMetadata(ctx, name)
 	if errors.Is(err, tidemill.ErrNotFound) {
-		return nil, s.notFound(ctx, name)
+		return nil, s.topicNotFoundError(ctx, name)
 	}
 	if err != nil {
 		return nil, err
 	}
-	t := &plainTopic{s: s, name: name, cluster: m.cluster, id: m.id}
+	t := &plainRecordTopic{s: s, name: name, cluster: m.cluster, id: m.id}
 	if s.cfg.Spec.Compacted {
 		return t, nil
 	}
@@ -256,8 +256,8 @@ func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
 	return t, nil
 }
 
-// openArrow returns the shared handle of a topic, and creates it if there is none for the topic's current incarnation.
-func (s *Stream) openArrow(ctx context.Context, name string) (*arrowTopic, error) {
+// openArrowTopic returns the shared handle of a topic, and creates it if there is none for the topic's current incarnation.
+func (s *Stream) openArrowTopic(ctx context.Context, name string) (*arrowTopic, error) {
 	_, found, err := s.c.fetchMetadata(ctx, name, name+indexSuffix)
 	if err != nil {
 		return nil, err
@@ -265,7 +265,7 @@ func (s *Stream) openArrow(ctx context.Context, name string) (*arrowTopic, error
 	data, ok := found[name]
 	ix, indexed := found[name+indexSuffix]
 	if !ok {
-		return nil, s.notFound(ctx, name)
+		return nil, s.topicNotFoundError(ctx, name)
 	}
 	if !indexed {
 		return nil, fmt.Errorf("topic %q has no Tidemill index: %w; if it holds plain records, set stream.kafka.format", name, tidemill.ErrNotFound)
@@ -299,7 +299,7 @@ func (s *Stream) openArrow(ctx context.Context, name string) (*arrowTopic, error
 	return s.sharedHandle(t), nil
 }
 
-func (s *Stream) notFound(ctx context.Context, name string) error {
+func (s *Stream) topicNotFoundError(ctx context.Context, name string) error {
 	names, err := s.Topics(ctx)
 	if err != nil {
 		return err
@@ -334,7 +334,7 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 		return err
 	}
 	if s.plain != nil {
-		return s.readOnly("delete topic " + name)
+		return s.readOnlyError("delete topic " + name)
 	}
 	_, found, err := s.c.fetchMetadata(ctx, name, name+indexSuffix)
 	if err != nil {
@@ -344,7 +344,7 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 	ix, indexed := found[name+indexSuffix]
 	switch {
 	case !ok && !indexed:
-		return s.notFound(ctx, name)
+		return s.topicNotFoundError(ctx, name)
 	case ok && !indexed:
 		return tidemill.Invalid("topic %q has no Tidemill index", "delete it with Kafka's own tools", name)
 	}
@@ -365,7 +365,7 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 		t.closeProducers()
 	}
 	if !ok {
-		return s.notFound(ctx, name)
+		return s.topicNotFoundError(ctx, name)
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 	if err := source.CheckName("topic", name); err != nil {
 		return nil, err
 	}
-	if err := source.CheckPartitions(name, partitions); err != nil {
+	if err := source.CheckPartitionCount(name, partitions); err != nil {
 		return nil, err
 	}
 	if schema != nil {
@@ -69,7 +69,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 		return nil, errClosed
 	}
 	if t := s.topics[name]; t != nil {
-		if err := source.CheckExisting(name, len(t.parts), partitions); err != nil {
+		if err := source.CheckSamePartitionCount(name, len(t.parts), partitions); err != nil {
 			return nil, err
 		}
 		if schema != nil {
@@ -80,7 +80,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 		return t, nil
 	}
 	if schema == nil {
-		return nil, source.NotFound(name, s.names())
+		return nil, source.NotFound(name, s.topicNames())
 	}
 	s.made++
 	t := &topic{
@@ -89,7 +89,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 	}
 	t.fitter = rows.NewSchemaConverter(schema, s.cfg.Mem)
 	for range max(1, partitions) {
-		t.parts = append(t.parts, &partition{keys: make(map[string]*keyLog)})
+		t.parts = append(t.parts, &partition{keys: make(map[string]*idempotencyKeyLog)})
 	}
 	s.topics[name] = t
 	return t, nil
@@ -105,11 +105,11 @@ func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
 	if t := s.topics[name]; t != nil {
 		return t, nil
 	}
-	return nil, source.NotFound(name, s.names())
+	return nil, source.NotFound(name, s.topicNames())
 }
 
-// names returns the sorted topic names. The caller holds s.mu.
-func (s *Stream) names() []string {
+// topicNames returns the sorted topic names. The caller holds s.mu.
+func (s *Stream) topicNames() []string {
 	names := make([]string, 0, len(s.topics))
 	for n := range s.topics {
 		names = append(names, n)
@@ -125,7 +125,7 @@ func (s *Stream) Topics(ctx context.Context) ([]string, error) {
 	if s.closed {
 		return nil, errClosed
 	}
-	return s.names(), nil
+	return s.topicNames(), nil
 }
 
 // Delete implements source.Stream. Open handles and readers of the topic fail from then on.
@@ -137,7 +137,7 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 	}
 	t := s.topics[name]
 	if t == nil {
-		return source.NotFound(name, s.names())
+		return source.NotFound(name, s.topicNames())
 	}
 	delete(s.topics, name)
 	t.failWith(fmt.Errorf("topic %q was deleted: %w", name, tidemill.ErrNotFound))

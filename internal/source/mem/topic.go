@@ -32,16 +32,16 @@ type topic struct {
 type partition struct {
 	pieces      []storedPiece
 	first, next int64
-	keys        map[string]*keyLog
+	keys        map[string]*idempotencyKeyLog
 }
 
 type storedPiece struct {
-	rows.Piece
+	rows.AppendedPiece
 	size int64
 }
 
-// keyLog records the key numbers of one prefix, in increasing order, with the offsets of their appends.
-type keyLog struct {
+// idempotencyKeyLog records the key numbers of one prefix, in increasing order, with the offsets of their appends.
+type idempotencyKeyLog struct {
 	numbers []int64
 	ranges  []tidemill.Range
 }
@@ -64,7 +64,7 @@ func (t *topic) partitionAt(p int) (*partition, error) {
 	if t.dead != nil {
 		return nil, t.dead
 	}
-	if err := source.CheckPartition(t.name, p, len(t.parts)); err != nil {
+	if err := source.CheckPartitionIndex(t.name, p, len(t.parts)); err != nil {
 		return nil, err
 	}
 	return t.parts[p], nil
@@ -91,7 +91,7 @@ func (t *topic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 	if t.dead != nil {
 		return t.dead
 	}
-	next, err := rows.Evolve(t.schema, schema)
+	next, err := rows.EvolveSchema(t.schema, schema)
 	if err != nil {
 		return fmt.Errorf("topic %q: %w", t.name, err)
 	}
@@ -108,12 +108,12 @@ func (t *topic) Grow(ctx context.Context, partitions int) error {
 	if t.dead != nil {
 		return t.dead
 	}
-	if err := source.CheckGrow(t.name, len(t.parts), partitions); err != nil || len(t.parts) == partitions {
+	if err := source.CheckPartitionGrowth(t.name, len(t.parts), partitions); err != nil || len(t.parts) == partitions {
 		return err
 	}
 	t.former = append(t.former, len(t.parts))
 	for len(t.parts) < partitions {
-		t.parts = append(t.parts, &partition{keys: make(map[string]*keyLog)})
+		t.parts = append(t.parts, &partition{keys: make(map[string]*idempotencyKeyLog)})
 	}
 	return nil
 }
@@ -124,9 +124,9 @@ func (t *topic) Append(ctx context.Context, p int, rs arrow.RecordBatch, key str
 	return t.append(p, rs, key, "")
 }
 
-// AppendWrite implements source.WriteAppender.
+// AppendWrite implements source.WriteHeaderAppender.
 func (t *topic) AppendWrite(ctx context.Context, p int, rs arrow.RecordBatch, key string, w source.Write) (tidemill.Range, error) {
-	write, err := source.EncodeWrite(w, rs.NumRows())
+	write, err := source.EncodeWriteHeader(w, rs.NumRows())
 	if err != nil {
 		return tidemill.Range{}, fmt.Errorf("append to topic %q: %w", t.name, err)
 	}
@@ -135,7 +135,7 @@ func (t *topic) AppendWrite(ctx context.Context, p int, rs arrow.RecordBatch, ke
 
 // append stores rows together with write, which is an encoded source.Write or "".
 func (t *topic) append(p int, rs arrow.RecordBatch, key, write string) (tidemill.Range, error) {
-	k, err := source.AppendKey(key)
+	k, err := source.ParseAppendKey(key)
 	if err != nil {
 		return tidemill.Range{}, err
 	}
@@ -154,7 +154,7 @@ func (t *topic) append(p int, rs arrow.RecordBatch, key, write string) (tidemill
 			}
 		}
 		if k.Number <= last {
-			return tidemill.Range{}, k.OutOfOrder(t.name, p, last)
+			return tidemill.Range{}, k.OutOfOrderError(t.name, p, last)
 		}
 		if err := k.CheckFollows(t.name, p, last); err != nil {
 			return tidemill.Range{}, err
@@ -167,7 +167,7 @@ func (t *topic) append(p int, rs arrow.RecordBatch, key, write string) (tidemill
 	if err != nil {
 		return tidemill.Range{}, fmt.Errorf("topic %q: %w", t.name, err)
 	}
-	if err := rows.CheckText(fit); err != nil {
+	if err := rows.CheckUTF8(fit); err != nil {
 		fit.Release()
 		return tidemill.Range{}, fmt.Errorf("topic %q: %w", t.name, err)
 	}
@@ -180,13 +180,13 @@ func (t *topic) append(p int, rs arrow.RecordBatch, key, write string) (tidemill
 		}
 	}
 	r := tidemill.Range{First: part.next, Next: part.next + fit.NumRows()}
-	part.pieces = append(part.pieces, storedPiece{rows.Piece{First: r.First, Rows: fit, Appended: t.s.cfg.Now(), Write: write}, size})
+	part.pieces = append(part.pieces, storedPiece{rows.AppendedPiece{First: r.First, Rows: fit, Appended: t.s.cfg.Now(), Write: write}, size})
 	part.next = r.Next
 	t.s.bytes += size
 	if key != "" {
 		l := part.keys[k.Prefix]
 		if l == nil {
-			l = &keyLog{}
+			l = &idempotencyKeyLog{}
 			part.keys[k.Prefix] = l
 		}
 		l.numbers, l.ranges = append(l.numbers, k.Number), append(l.ranges, r)
@@ -232,7 +232,7 @@ func (t *topic) LastKey(ctx context.Context, p int, prefix string) (string, erro
 	if k == nil {
 		return "", nil
 	}
-	return source.FormatKey(prefix, k.numbers[len(k.numbers)-1]), nil
+	return source.FormatAppendKey(prefix, k.numbers[len(k.numbers)-1]), nil
 }
 
 // Reader implements source.Topic.
@@ -246,7 +246,7 @@ func (t *topic) Reader(ctx context.Context, p int, offset int64) (source.Reader,
 	if err := source.CheckOffset(t.name, p, offset, part.first, part.next); err != nil {
 		return nil, err
 	}
-	return &reader{t: t, p: p, cur: rows.NewCursor(p, offset, t.s.cfg.Mem), done: make(chan struct{})}, nil
+	return &reader{t: t, p: p, cur: rows.NewBatchCursor(p, offset, t.s.cfg.Mem), done: make(chan struct{})}, nil
 }
 
 // OffsetAt implements source.Topic.
@@ -302,7 +302,7 @@ func (t *topic) Close() error { return nil }
 type reader struct {
 	t    *topic
 	p    int
-	cur  *rows.Cursor
+	cur  *rows.BatchCursor
 	once sync.Once
 	done chan struct{}
 }
@@ -342,7 +342,7 @@ func (r *reader) try(limit int) (tidemill.Batch, <-chan struct{}, error) {
 	if pos := r.cur.Position(); pos < part.first && r.cur.Rest() == 0 {
 		return tidemill.Batch{}, nil, source.DroppedRowError(r.t.name, r.p, pos, part.first)
 	}
-	fetch := func(pos int64) (rows.Piece, bool) {
+	fetch := func(pos int64) (rows.AppendedPiece, bool) {
 		i, found := slices.BinarySearchFunc(part.pieces, pos, func(e storedPiece, pos int64) int {
 			switch {
 			case e.Next() <= pos:
@@ -353,10 +353,10 @@ func (r *reader) try(limit int) (tidemill.Batch, <-chan struct{}, error) {
 			return 0
 		})
 		if !found {
-			return rows.Piece{}, false
+			return rows.AppendedPiece{}, false
 		}
 		part.pieces[i].Rows.Retain()
-		return part.pieces[i].Piece, true
+		return part.pieces[i].AppendedPiece, true
 	}
 	b, ok, err := r.cur.Next(limit, fetch, func() *arrow.Schema { return r.t.schema })
 	if err != nil {

@@ -52,11 +52,11 @@ func TestLanesShareTheMergedLog(t *testing.T) {
 			must(topic.Append(ctx, rapid.IntRange(0, partitions-1).Draw(t, "p"), record(times...), ""))
 		}
 		info := must(topic.Info(ctx))
-		cfg, cache := ReproducingConfig(&byTime, schema, info.First, info.Next), new(Cache)
+		cfg, cache := ReproducingConfig(&byTime, schema, info.First, info.Next), new(RowCache)
 		cfg.Cache = cache
 		seq := must(NewSequencer(ctx, topic, info, cfg))
 		defer seq.Close()
-		queue := order.NewQueue(0, info.First)
+		queue := order.NewSpanQueue(0, info.First)
 		for !seq.Done() {
 			queue.Add(must(seq.Next(ctx, 50, time.Time{})).Picks)
 		}
@@ -74,7 +74,7 @@ func TestLanesShareTheMergedLog(t *testing.T) {
 		}
 		// In this test a row's time equals its position in the merged log. Each share must get the rows at its
 		// positions, regardless of the order of the requests and of calls to DropBeforeRank.
-		f := NewFetcher(nopCloseTopic{topic}, partitions)
+		f := NewSpanFetcher(nopCloseTopic{topic}, partitions)
 		defer f.Close()
 		for _, r := range rapid.Permutation(runs).Draw(t, "order") {
 			v := must(f.Open(ctx, cache, r.span, r.share))
@@ -98,7 +98,7 @@ func TestLanesShareTheMergedLog(t *testing.T) {
 }
 
 func TestGapsAndBadRecordsKeepTheirRanks(t *testing.T) {
-	f := NewFetcher(nil, 2)
+	f := NewSpanFetcher(nil, 2)
 	f.parts[0].batches = []tidemill.Batch{{
 		Range: tidemill.Range{First: 10, Next: 14}, Rows: record(1, 4), Offsets: []int64{10, 13}, Bad: []tidemill.BadRecord{{Offset: 12, Reason: "bad"}},
 	}}
@@ -135,7 +135,7 @@ func TestLiveRowsWaitForTheOtherPartitions(t *testing.T) {
 				began := time.Now()
 				put := func(p int, rec arrow.RecordBatch, index ...int32) {
 					if c.write {
-						must(topic.(source.WriteAppender).AppendWrite(ctx, p, rec, "", source.Write{Time: began.UnixNano(), Of: 3, Index: index}))
+						must(topic.(source.WriteHeaderAppender).AppendWrite(ctx, p, rec, "", source.Write{Time: began.UnixNano(), Of: 3, Index: index}))
 					} else {
 						must(topic.Append(ctx, p, rec, ""))
 					}
@@ -160,7 +160,7 @@ func TestCompleteWriteWaitsForAnEarlierOne(t *testing.T) {
 		defer r.Close()
 		now := time.Now().UnixNano()
 		put := func(p int, w source.Write) {
-			must(topic.(source.WriteAppender).AppendWrite(ctx, p, record(int64(p)), "", w))
+			must(topic.(source.WriteHeaderAppender).AppendWrite(ctx, p, record(int64(p)), "", w))
 		}
 		put(0, source.Write{Time: now, Of: 2, Index: []int32{0}})
 		put(2, source.Write{Time: now + 1, Of: 1, Index: []int32{0}})
@@ -179,7 +179,7 @@ func TestNoWriteWaitsForTheBacklog(t *testing.T) {
 		topic := must(mem.New(mem.Config{}).Create(ctx, "t", 2, schema))
 		began := time.Now()
 		put := func(p int, at int64, w source.Write) {
-			must(topic.(source.WriteAppender).AppendWrite(ctx, p, record(at), "", w))
+			must(topic.(source.WriteHeaderAppender).AppendWrite(ctx, p, record(at), "", w))
 		}
 		put(0, 1, source.Write{Time: began.UnixNano(), Of: 2, Index: []int32{0}})
 		put(1, 2, source.Write{Time: began.UnixNano(), Of: 2, Index: []int32{1}})
@@ -233,7 +233,7 @@ func TestSlicesHaveTheSameRows(t *testing.T) {
 				span.Rows++
 			}
 		}
-		f := NewFetcher(nil, 2)
+		f := NewSpanFetcher(nil, 2)
 		for p := range times {
 			for part := range slices.Chunk(times[p], 2*sliceRows+7) {
 				first := int64(len(f.parts[p].batches)) * (2*sliceRows + 7)

@@ -16,20 +16,20 @@ import (
 // safe for concurrent use.
 type Reader struct {
 	seq   *Sequencer
-	cache *Cache
-	fetch *Fetcher
-	queue *order.Queue
+	cache *RowCache
+	fetch *SpanFetcher
+	queue *order.SpanQueue
 }
 
 // NewReader starts reading the partitions at the offsets in cfg.From. info is the current state of the topic. The
 // caller closes the Reader, and then the topic.
 func NewReader(ctx context.Context, topic source.Topic, info source.Info, cfg Config) (*Reader, error) {
-	cfg.Cache = new(Cache)
+	cfg.Cache = new(RowCache)
 	seq, err := NewSequencer(ctx, topic, info, cfg)
 	if err != nil {
 		return nil, err
 	}
-	return &Reader{seq: seq, cache: cfg.Cache, fetch: NewFetcher(nopCloseTopic{topic}, len(cfg.From)), queue: order.NewQueue(0, cfg.From)}, nil
+	return &Reader{seq: seq, cache: cfg.Cache, fetch: NewSpanFetcher(nopCloseTopic{topic}, len(cfg.From)), queue: order.NewSpanQueue(0, cfg.From)}, nil
 }
 
 // nopCloseTopic wraps a topic so that Close does nothing. The topic's owner closes it.

@@ -42,22 +42,22 @@ const (
 type Config struct {
 	order.MergeConfig
 	// Clock reads the rows' event times; nil orders the rows only by the time at which they were written.
-	Clock *feature.Clock
+	Clock *feature.EventTimeReader
 	// Hold is how long a new row that belongs to no source.Write waits for earlier rows to arrive in other partitions.
 	// The rows of a Write wait until all of them have arrived.
 	Hold time.Duration
 	// Cache receives the rows that the Sequencer reads; it may be nil.
-	Cache *Cache
+	Cache *RowCache
 }
 
-// ConfigOf returns the Config by which a job merges a topic of this schema.
-func ConfigOf(s *tidemill.Spec, schema *arrow.Schema, merge order.MergeConfig) Config {
+// ConfigForJob returns the Config by which a job merges a topic of this schema.
+func ConfigForJob(s *tidemill.Spec, schema *arrow.Schema, merge order.MergeConfig) Config {
 	cfg := Config{MergeConfig: merge, Hold: min(s.Train.Linger/2, 100*time.Millisecond)}
 	cfg.CheckStamps = s.Stream.Kafka != nil && edition.CheckedStamps.In(s.Rules) // any producer may set a record's timestamp
 	if s.Train.OrderBy != "" && feature.ExtendSchema(s, schema).HasField(s.Train.OrderBy) {
 		by := *s
 		by.Time.Column = s.Train.OrderBy
-		cfg.Clock = feature.NewClock(&by, schema)
+		cfg.Clock = feature.NewEventTimeReader(&by, schema)
 	}
 	return cfg
 }
@@ -73,7 +73,7 @@ func ReproducingConfig(s *tidemill.Spec, schema *arrow.Schema, from, to tidemill
 		}
 		merge.Stops, merge.Bounded = append(merge.Stops, to), true
 	}
-	return ConfigOf(s, schema, merge)
+	return ConfigForJob(s, schema, merge)
 }
 
 // A Sequencer reads all partitions of a topic and decides the order of their rows. It is not safe for concurrent use.
@@ -98,13 +98,13 @@ type Sequencer struct {
 type arrivedBatch struct {
 	tidemill.Batch
 	rows   []order.Row
-	writes []writeRows
+	writes []rowsOfOneWrite
 	end    int64
 	err    error
 }
 
-// writeRows describes consecutive rows of a batch that all belong to the same write, or all to no write.
-type writeRows struct {
+// rowsOfOneWrite describes consecutive rows of a batch that all belong to the same write, or all to no write.
+type rowsOfOneWrite struct {
 	source.WriteStamp
 	rows int32
 	next int64 // offset after the last of these rows
@@ -216,13 +216,13 @@ func (a *arrivedBatch) computeKeysAndWrites(times []int64, stamps []source.Write
 		a.rows = append(a.rows, row)
 		n := len(a.writes)
 		if n == 0 || a.writes[n-1].Time != stamp.Time && max(a.writes[n-1].Of, stamp.Of) > 0 {
-			a.writes, n = append(a.writes, writeRows{WriteStamp: stamp}), n+1
+			a.writes, n = append(a.writes, rowsOfOneWrite{WriteStamp: stamp}), n+1
 		}
 		a.writes[n-1].rows++
 		a.writes[n-1].next = row.Offset + 1
 	}
 	if len(a.writes) == 0 {
-		a.writes = append(a.writes, writeRows{})
+		a.writes = append(a.writes, rowsOfOneWrite{})
 	}
 	a.writes[len(a.writes)-1].next = a.Range.Next
 }
@@ -266,7 +266,7 @@ func (s *Sequencer) Next(ctx context.Context, most int64, until time.Time) (Sequ
 		var n int64
 		out.Picks, n = s.merge.Take(out.Picks, most-out.Rows)
 		out.Rows, out.CaughtUp = out.Rows+n, s.merge.CaughtUp()
-		s.giveTurns()
+		s.resumeWaitingPartitions()
 		if out.Rows > 0 {
 			wake = earlierDeadline(wake, s.last.Add(pause))
 		}
@@ -375,9 +375,9 @@ func (s *Sequencer) releaseHeldOffsets(now time.Time) (next time.Time) {
 	return next
 }
 
-// giveTurns lets waiting partitions read their next batch. If the read-ahead buffer is full, only partitions that the
+// resumeWaitingPartitions lets waiting partitions read their next batch. If the read-ahead buffer is full, only partitions that the
 // merge is about to need may read.
-func (s *Sequencer) giveTurns() {
+func (s *Sequencer) resumeWaitingPartitions() {
 	hasCapacity := s.merge.Buffered() < aheadRows && !s.cfg.Cache.full() || len(s.held) > 0 && !s.merge.HasUnmergedOffsets() && s.merge.Buffered() < maxAheadRows
 	s.waiting = slices.DeleteFunc(s.waiting, func(p int) bool {
 		if !hasCapacity && !s.merge.IsBufferLow(p) {

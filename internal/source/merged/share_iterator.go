@@ -36,8 +36,8 @@ type ShareIterator struct {
 	refs  []rows.RowRef
 }
 
-// newView returns a ShareIterator that has no batches yet.
-func newView(span order.Span, share order.LaneShare) *ShareIterator {
+// newShareIterator returns a ShareIterator that has no batches yet.
+func newShareIterator(span order.Span, share order.LaneShare) *ShareIterator {
 	v := &ShareIterator{share: share, picks: span.Picks, parts: make([]partitionCursor, len(span.From)), left: share.CountInSpan(span)}
 	for p, first := range span.From {
 		v.parts[p].next = first

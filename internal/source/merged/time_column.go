@@ -14,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// InTimeOrder reports whether a job merges its topic's partitions into one log in time order.
-func InTimeOrder(s *tidemill.Spec) bool {
+// UsesTimeOrder reports whether a job merges its topic's partitions into one log in time order.
+func UsesTimeOrder(s *tidemill.Spec) bool {
 	return edition.TimeOrder.In(s.Rules) && s.Train.Order != tidemill.OrderOff
 }
 
@@ -41,7 +41,7 @@ func Column(ctx context.Context, s *tidemill.Spec, topic source.Topic, info sour
 		}
 	}
 	for _, name := range names {
-		pairs, falls, err := fallingTimes(ctx, s, name, topic, info)
+		pairs, falls, err := countOutOfOrderPairs(ctx, s, name, topic, info)
 		if err != nil {
 			return "", err
 		}
@@ -65,14 +65,14 @@ func TimeDisorderNote(ctx context.Context, s *tidemill.Spec, topic source.Topic,
 		"Produce the rows in time order; Debezium's snapshot.select.statement.overrides can sort a snapshot", s.Time.Column), nil
 }
 
-// fallingTimes compares the times of distant rows in a sample of the longest partitions, and counts the pairs in which the later row is older.
-func fallingTimes(ctx context.Context, s *tidemill.Spec, column string, topic source.Topic, info source.Info) (pairs, falls int, err error) {
+// countOutOfOrderPairs compares the times of distant rows in a sample of the longest partitions, and counts the pairs in which the later row is older.
+func countOutOfOrderPairs(ctx context.Context, s *tidemill.Spec, column string, topic source.Topic, info source.Info) (pairs, falls int, err error) {
 	by := *s
 	by.Time.Column = column
 	if !feature.ExtendSchema(&by, info.Schema).HasField(column) {
 		return 0, 0, nil // spec validation reports the missing column
 	}
-	clock, longest := feature.NewClock(&by, info.Schema), make([]int, info.Partitions)
+	clock, longest := feature.NewEventTimeReader(&by, info.Schema), make([]int, info.Partitions)
 	for p := range longest {
 		longest[p] = p
 	}

@@ -11,9 +11,9 @@ import (
 func (s *Stream) Fill(ctx context.Context, perServer int64) (stored, bound int64, err error) {
 	info, err := s.js.AccountInfo(ctx)
 	if err != nil {
-		return 0, 0, wrap(err, "read the stream's storage usage")
+		return 0, 0, wrapError(err, "read the stream's storage usage")
 	}
-	n, err := s.Replicas(ctx)
+	n, err := s.ReplicationFactor(ctx)
 	if err != nil {
 		return 0, 0, err
 	}

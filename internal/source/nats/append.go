@@ -31,9 +31,9 @@ func (t *topic) Append(ctx context.Context, p int, rs arrow.RecordBatch, key str
 	return t.append(ctx, p, rs, key, "")
 }
 
-// AppendWrite implements source.WriteAppender. If w would make the message too large, the rows are stored without w.
+// AppendWrite implements source.WriteHeaderAppender. If w would make the message too large, the rows are stored without w.
 func (t *topic) AppendWrite(ctx context.Context, p int, rs arrow.RecordBatch, key string, w source.Write) (tidemill.Range, error) {
-	write, err := source.EncodeWrite(w, rs.NumRows())
+	write, err := source.EncodeWriteHeader(w, rs.NumRows())
 	if err != nil {
 		return tidemill.Range{}, fmt.Errorf("append to topic %q: %w", t.name, err)
 	}
@@ -47,11 +47,11 @@ func (t *topic) append(ctx context.Context, p int, rs arrow.RecordBatch, key, wr
 		return tidemill.Range{}, err
 	}
 	a := &pendingAppend{p: part, token: noPrefix, mark: t.s.cfg.Rand(), write: write}
-	if a.key, err = source.AppendKey(key); err != nil {
+	if a.key, err = source.ParseAppendKey(key); err != nil {
 		return tidemill.Range{}, err
 	}
 	if key != "" {
-		a.token = prefixToken(a.key.Prefix)
+		a.token = subjectTokenForPrefix(a.key.Prefix)
 	}
 	if rs.NumRows() > 0 {
 		if err := a.encode(ctx, rs); err != nil {
@@ -62,7 +62,7 @@ func (t *topic) append(ctx context.Context, p int, rs arrow.RecordBatch, key, wr
 	case <-part.turn:
 		defer func() { part.turn <- struct{}{} }()
 	case <-ctx.Done():
-		return tidemill.Range{}, wrap(ctx.Err(), "append to %v", part)
+		return tidemill.Range{}, wrapError(ctx.Err(), "append to %v", part)
 	}
 	r, err := a.publishWithRetry(ctx)
 	if err != nil {
@@ -103,7 +103,7 @@ func (a *pendingAppend) waitForSpace(ctx context.Context) bool {
 		return false
 	}
 	r, err := a.p.t.s.readRetentionHolders(ctx, a.p.t.name, a.p.t.identity)
-	return err == nil && (len(r.holders) > 0 || a.p.t.s.diagnoseFull(ctx).canFree) && retry.Sleep(ctx, 200*time.Millisecond)
+	return err == nil && (len(r.holders) > 0 || a.p.t.s.diagnoseOutOfSpace(ctx).canFree) && retry.Sleep(ctx, 200*time.Millisecond)
 }
 
 func (a *pendingAppend) encode(ctx context.Context, rs arrow.RecordBatch) error {
@@ -123,8 +123,8 @@ func (a *pendingAppend) encode(ctx context.Context, rs arrow.RecordBatch) error 
 	}
 	defer fit.Release()
 	a.rows = fit.NumRows()
-	header := frame.New(frame.Frame{Rows: a.rows, Fingerprint: print, Mark: a.mark, Key: a.key.Stored()})
-	a.data, err = rows.AppendWithin(header, MaxAppendBytes, fit, t.s.cfg.Mem)
+	header := frame.New(frame.Frame{Rows: a.rows, Fingerprint: print, Mark: a.mark, Key: a.key.StoredForm()})
+	a.data, err = rows.AppendEncodedWithLimit(header, MaxAppendBytes, fit, t.s.cfg.Mem)
 	if err != nil {
 		return fmt.Errorf("append to %v: %w", a.p, err)
 	}
@@ -144,14 +144,14 @@ func (a *pendingAppend) publishWithRetry(ctx context.Context) (tidemill.Range, e
 				return tidemill.Range{}, err
 			}
 			p.tail, p.keys, p.link = &t, nil, link
-			if r, ok, err := a.findStored(ctx); ok || err != nil {
+			if r, ok, err := a.findStoredAttempt(ctx); ok || err != nil {
 				return r, err
 			}
 		}
 		if a.key.Number >= 0 {
 			// Read the prefix's last key after reading the end of the log. If another producer appends a key in
 			// between, the conditional publish then fails.
-			k, err := p.lastKey(ctx, a.key.Prefix)
+			k, err := p.lastAppendKey(ctx, a.key.Prefix)
 			if err != nil {
 				return tidemill.Range{}, err
 			}
@@ -173,14 +173,14 @@ func (a *pendingAppend) publishWithRetry(ctx context.Context) (tidemill.Range, e
 			r := tidemill.Range{First: p.tail.next, Next: p.tail.next + a.rows}
 			p.tail = &logTail{seq: seq, next: r.Next}
 			p.recordLogEnd(seq, r.Next)
-			k := lastKey{number: a.key.Number, rows: r, seq: seq}
+			k := lastKeyedAppend{number: a.key.Number, rows: r, seq: seq}
 			if a.key.Number >= 0 {
 				p.cacheLastKey(a.key.Prefix, k)
 			}
-			if isRequest(a.key.Prefix) {
-				p.indexOwn(link, a.key.Prefix, k)
+			if isRequestKeyPrefix(a.key.Prefix) {
+				p.indexOwnAppend(link, a.key.Prefix, k)
 			}
-			p.saveEndLater(link, logEnd{seq, r.Next}, a.key.Prefix, k)
+			p.scheduleLogEndSave(link, logEnd{seq, r.Next}, a.key.Prefix, k)
 			return r, nil
 		}
 		exp := p.tail.seq
@@ -192,18 +192,18 @@ func (a *pendingAppend) publishWithRetry(ctx context.Context) (tidemill.Range, e
 			p.t.s.cfg.Logger.Warn("the message is too large with its row numbers; storing it without them", "partition", p.String(), "err", err)
 			a.write = ""
 		case isTooLarge(err):
-			return tidemill.Range{}, p.tooLarge(ctx, len(a.data), err)
-		case p.t.s.shuttingDown(ctx, err, link): // the server refused the rows because it is shutting down; retry when it is back
+			return tidemill.Range{}, p.messageTooLargeError(ctx, len(a.data), err)
+		case p.t.s.isShutdownRefusal(ctx, err, link): // the server refused the rows because it is shutting down; retry when it is back
 			if !wait.Wait(ctx) {
 				return tidemill.Range{}, fmt.Errorf("append to %v: %w: %w (%w)", p, tidemill.ErrUnavailable, ctx.Err(), err)
 			}
-		case isFull(err):
+		case isOutOfSpace(err):
 			freed, rerr := p.growOrPurge(ctx, err)
 			if rerr != nil {
 				return tidemill.Range{}, rerr
 			}
 			if freed {
-				p.t.s.clearDiagnosis()
+				p.t.s.clearOutOfSpaceDiagnosis()
 			}
 			if !freed && a.waitForSpace(ctx) {
 				continue
@@ -225,7 +225,7 @@ func (a *pendingAppend) publishWithRetry(ctx context.Context) (tidemill.Range, e
 				return tidemill.Range{}, fmt.Errorf("append to %v: the rows may or may not be stored: %w: %w (%w)", p, tidemill.ErrUnavailable, ctx.Err(), err)
 			}
 		default:
-			return tidemill.Range{}, wrap(err, "append to %v", p)
+			return tidemill.Range{}, wrapError(err, "append to %v", p)
 		}
 	}
 }
@@ -258,9 +258,9 @@ func (a *pendingAppend) publish(ctx context.Context) (uint64, error) {
 	return ack.Sequence, nil
 }
 
-// findStored checks whether an unacknowledged try of this append was stored. Its message can only be directly after the
+// findStoredAttempt checks whether an unacknowledged try of this append was stored. Its message can only be directly after the
 // sequence that the try expected to be last.
-func (a *pendingAppend) findStored(ctx context.Context) (tidemill.Range, bool, error) {
+func (a *pendingAppend) findStoredAttempt(ctx context.Context) (tidemill.Range, bool, error) {
 	for _, exp := range a.unacknowledged {
 		if a.p.tail.seq <= exp {
 			continue // the log has not grown since that try; the retry has the same condition, so only one of the two can succeed

@@ -25,10 +25,10 @@ type backupHold struct {
 	Copied []string `json:"copied,omitempty"`
 }
 
-// HoldAll prevents all partitions from dropping rows, except those whose streams are listed as already copied. The hold
-// expires after the given duration, unless HoldAll is called again with the same id. A drop that has already begun may
+// SuspendRetention prevents all partitions from dropping rows, except those whose streams are listed as already copied. The hold
+// expires after the given duration, unless SuspendRetention is called again with the same id. A drop that has already begun may
 // still complete.
-func (s *Stream) HoldAll(ctx context.Context, id string, lasts time.Duration, copied []string) error {
+func (s *Stream) SuspendRetention(ctx context.Context, id string, lasts time.Duration, copied []string) error {
 	kv, err := s.ensureBucket(ctx)
 	if err != nil {
 		return err
@@ -37,16 +37,16 @@ func (s *Stream) HoldAll(ctx context.Context, id string, lasts time.Duration, co
 	if err != nil {
 		return fmt.Errorf("encode the hold of a backup: %w", err)
 	}
-	return wrap(s.retryBriefly(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, backupPrefix+id, b); return err }), "hold rows for a backup")
+	return wrapError(s.retryBriefly(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, backupPrefix+id, b); return err }), "hold rows for a backup")
 }
 
-// ReleaseAll lets the partitions drop rows again after a call to HoldAll with the same id.
-func (s *Stream) ReleaseAll(ctx context.Context, id string) error {
+// ResumeRetention lets the partitions drop rows again after a call to SuspendRetention with the same id.
+func (s *Stream) ResumeRetention(ctx context.Context, id string) error {
 	kv, err := s.ensureBucket(ctx)
 	if err != nil {
 		return err
 	}
-	return wrap(s.retryBriefly(ctx, func(ctx context.Context) error { return kv.Delete(ctx, backupPrefix+id) }), "release the rows of a backup")
+	return wrapError(s.retryBriefly(ctx, func(ctx context.Context) error { return kv.Delete(ctx, backupPrefix+id) }), "release the rows of a backup")
 }
 
 // heldByBackup reports whether a running backup has yet to copy the partition.
@@ -59,14 +59,14 @@ func (p *partition) heldByBackup(ctx context.Context) (bool, error) {
 	for key := range holds {
 		var m *jetstream.RawStreamMsg
 		err := s.retryBriefly(ctx, func(ctx context.Context) (err error) {
-			m, err = s.fromLeader(ctx, bucketStream, msgRequest{LastFor: bucketSubjects + key})
+			m, err = s.readMessageFromLeader(ctx, bucketStream, msgRequest{LastFor: bucketSubjects + key})
 			return err
 		})
 		if errors.Is(err, jetstream.ErrMsgNotFound) {
 			continue
 		}
 		if err != nil {
-			return false, wrap(err, "read the hold of a backup")
+			return false, wrapError(err, "read the hold of a backup")
 		}
 		var h backupHold // a hold that has just been released has no data
 		if json.Unmarshal(m.Data, &h) == nil && time.Since(m.Time).Seconds() < h.Seconds && !slices.Contains(h.Copied, streamName(p.t.name, p.p)) {
@@ -82,7 +82,7 @@ type TopicEntries map[string][]byte
 // Identity returns the identity of a topic, or "" if there is no such topic.
 func (e TopicEntries) Identity(topic string) string {
 	var r topicRecord
-	if json.Unmarshal(e[topicKey(topic)], &r) != nil {
+	if json.Unmarshal(e[topicRecordKey(topic)], &r) != nil {
 		return ""
 	}
 	return r.Identity
@@ -98,16 +98,16 @@ func (e TopicEntries) IsTopicStream(stream *jetstream.StreamConfig) bool {
 // topic.
 func (e TopicEntries) HolderOffsets(topic, holder string) tidemill.Cut {
 	var cut tidemill.Cut
-	if json.Unmarshal(e[holderKey(topic, e.Identity(topic), holder)], &cut) != nil {
+	if json.Unmarshal(e[retentionHolderKey(topic, e.Identity(topic), holder)], &cut) != nil {
 		return nil
 	}
 	return cut
 }
 
-// WithHoldsOf returns e with the retention holders' positions taken from an earlier copy. A restored job goes back to
+// WithRetentionHoldsOf returns e with the retention holders' positions taken from an earlier copy. A restored job goes back to
 // an earlier position, and retention must not drop its rows before it has started. The result omits backup holds, and
 // newer holders for which known returns false.
-func (e TopicEntries) WithHoldsOf(earlier TopicEntries, known func(holder string) bool) TopicEntries {
+func (e TopicEntries) WithRetentionHoldsOf(earlier TopicEntries, known func(holder string) bool) TopicEntries {
 	out := maps.Clone(e)
 	maps.DeleteFunc(out, func(key string, _ []byte) bool {
 		return strings.HasPrefix(key, backupPrefix) || strings.HasPrefix(key, donePrefix) ||
@@ -121,8 +121,8 @@ func (e TopicEntries) WithHoldsOf(earlier TopicEntries, known func(holder string
 	return out
 }
 
-// IsPartition reports whether Tidemill created a stream for a partition.
-func IsPartition(stream *jetstream.StreamConfig) bool { return stream.Metadata[metaTopic] != "" }
+// IsPartitionStream reports whether Tidemill created a stream for a partition.
+func IsPartitionStream(stream *jetstream.StreamConfig) bool { return stream.Metadata[metaTopic] != "" }
 
 // StreamName returns the name of the JetStream stream that holds a partition.
 func StreamName(topic string, partition int) string { return streamName(topic, partition) }

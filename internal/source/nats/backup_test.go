@@ -14,10 +14,12 @@ import (
 // Retention drops no rows while a backup holds them. It resumes when the hold ends, in whichever way.
 func TestBackupHold(t *testing.T) {
 	for name, end := range map[string]func(context.Context, *nats.Stream) error{
-		"released": func(ctx context.Context, s *nats.Stream) error { return s.ReleaseAll(ctx, "b") },
-		"expired":  func(ctx context.Context, s *nats.Stream) error { return s.HoldAll(ctx, "b", time.Nanosecond, nil) },
+		"released": func(ctx context.Context, s *nats.Stream) error { return s.ResumeRetention(ctx, "b") },
+		"expired": func(ctx context.Context, s *nats.Stream) error {
+			return s.SuspendRetention(ctx, "b", time.Nanosecond, nil)
+		},
 		"copied": func(ctx context.Context, s *nats.Stream) error {
-			return s.HoldAll(ctx, "b", time.Hour, []string{nats.StreamName("old", 0)})
+			return s.SuspendRetention(ctx, "b", time.Hour, []string{nats.StreamName("old", 0)})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -28,7 +30,7 @@ func TestBackupHold(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := errors.Join(s.HoldAll(ctx, "b", time.Hour, nil), old.Retain(ctx, "job", tidemill.Cut{next}), old.Retain(ctx, "job", nil)); err != nil {
+			if err := errors.Join(s.SuspendRetention(ctx, "b", time.Hour, nil), old.Retain(ctx, "job", tidemill.Cut{next}), old.Retain(ctx, "job", nil)); err != nil {
 				t.Fatal(err)
 			}
 			if n, err := s.FreeSpace(ctx, 1<<20, false); n != 0 || err != nil {

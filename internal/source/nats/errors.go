@@ -30,7 +30,7 @@ const (
 	codeStreamTooLarge        jetstream.ErrorCode = 10122 // the stream would exceed the account's size limit per stream
 )
 
-func apiCode(err error) jetstream.ErrorCode {
+func jetStreamErrorCode(err error) jetstream.ErrorCode {
 	if api, ok := errors.AsType[*jetstream.APIError](err); ok {
 		return api.ErrorCode
 	}
@@ -43,16 +43,16 @@ func apiCode(err error) jetstream.ErrorCode {
 
 // isConflict reports whether err is a failed compare-and-set.
 func isConflict(err error) bool {
-	switch apiCode(err) {
+	switch jetStreamErrorCode(err) {
 	case jetstream.JSErrCodeStreamWrongLastSequence, jetstream.JSErrCodeStreamWrongLastSequenceConstant:
 		return true
 	}
 	return false
 }
 
-// isFull reports whether the server refused to store data for lack of space.
-func isFull(err error) bool {
-	switch apiCode(err) {
+// isOutOfSpace reports whether the server refused to store data for lack of space.
+func isOutOfSpace(err error) bool {
+	switch jetStreamErrorCode(err) {
 	case codeAccountResources, codeNoPeers, codeInsufficientResources, codeStreamLimit, codeStorageResources, codeStreamTooLarge:
 		return true
 	case codeStoreFailed:
@@ -78,17 +78,17 @@ func isTransient(err error) bool {
 		}
 	}
 	var op *net.OpError
-	return errors.As(err, &op) || apiCode(err) == codeNoLeader || bucket.IsServerOffline(err)
+	return errors.As(err, &op) || jetStreamErrorCode(err) == codeNoLeader || bucket.IsServerOffline(err)
 }
 
 // isTooLarge reports whether a message exceeded the size limit of the server or of the partition's stream.
 func isTooLarge(err error) bool {
-	return apiCode(err) == codeTooLarge || errors.Is(err, nats.ErrMaxPayload)
+	return jetStreamErrorCode(err) == codeTooLarge || errors.Is(err, nats.ErrMaxPayload)
 }
 
-// fullRemedy returns advice on how to resolve an out-of-space error.
-func fullRemedy(err error) string {
-	switch apiCode(err) {
+// outOfSpaceAdvice returns advice on how to resolve an out-of-space error.
+func outOfSpaceAdvice(err error) string {
+	switch jetStreamErrorCode(err) {
 	case codeAccountResources:
 		return "raise the account's JetStream limits, or delete topics"
 	case codeNoPeers:
@@ -104,8 +104,8 @@ func fullRemedy(err error) string {
 // defaultFullRemedy is the general advice for a full stream.
 const defaultFullRemedy = "delete unused topics (tidemill delete topic NAME), reduce their retention (tidemill topic NAME --keep SIZE), or give the stream more storage: --max-store, max_file_store on an external server, or a larger disk"
 
-// wrap adds the operation and the matching tidemill error class to a server error. It returns nil if err is nil.
-func wrap(err error, format string, args ...any) error {
+// wrapError adds the operation and the matching tidemill error class to a server error. It returns nil if err is nil.
+func wrapError(err error, format string, args ...any) error {
 	if err == nil {
 		return nil
 	}
@@ -113,8 +113,8 @@ func wrap(err error, format string, args ...any) error {
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, tidemill.ErrFull), errors.Is(err, tidemill.ErrNotFound):
 		return fmt.Errorf("%s: %w", op, err)
-	case isFull(err):
-		return fmt.Errorf("%s: %w: %w; %s", op, tidemill.ErrFull, err, fullRemedy(err))
+	case isOutOfSpace(err):
+		return fmt.Errorf("%s: %w: %w; %s", op, tidemill.ErrFull, err, outOfSpaceAdvice(err))
 	case isTooLarge(err):
 		return fmt.Errorf("%s: %w: %w", op, tidemill.ErrInvalid, err)
 	case isTransient(err), errors.Is(err, nats.ErrConnectionClosed), errors.Is(err, nats.ErrConnectionDraining):

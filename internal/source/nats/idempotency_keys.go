@@ -12,15 +12,15 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// lastKey describes the last append under a key prefix.
-type lastKey struct {
+// lastKeyedAppend describes the last append under a key prefix.
+type lastKeyedAppend struct {
 	number int64 // number of the key; -1 if the prefix has no key
 	rows   tidemill.Range
 	seq    uint64 // sequence of the append's message; 0 if the message was purged
 }
 
-// purgedKey is the bucket entry that preserves a prefix's last key after its message is purged.
-type purgedKey struct {
+// purgedAppendKey is the bucket entry that preserves a prefix's last key after its message is purged.
+type purgedAppendKey struct {
 	Prefix string         `json:"prefix"`
 	Number int64          `json:"number"`
 	Rows   tidemill.Range `json:"rows"`
@@ -30,20 +30,20 @@ type purgedKey struct {
 const maxKeys = 1024
 
 // cacheLastKey caches the last key of a prefix. The caller holds the partition's append lock, p.turn.
-func (p *partition) cacheLastKey(prefix string, k lastKey) {
+func (p *partition) cacheLastKey(prefix string, k lastKeyedAppend) {
 	if p.keys == nil || len(p.keys) >= maxKeys {
-		p.keys = make(map[string]lastKey)
+		p.keys = make(map[string]lastKeyedAppend)
 	}
 	p.keys[prefix] = k
 }
 
-// lastKey returns the last append key with a prefix, as of the cached end of the log. The caller holds the partition's
+// lastAppendKey returns the last append key with a prefix, as of the cached end of the log. The caller holds the partition's
 // append lock, p.turn.
-func (p *partition) lastKey(ctx context.Context, prefix string) (lastKey, error) {
+func (p *partition) lastAppendKey(ctx context.Context, prefix string) (lastKeyedAppend, error) {
 	if k, ok := p.keys[prefix]; ok {
 		return k, nil
 	}
-	k, err := p.readLastKey(ctx, prefix)
+	k, err := p.readLastAppendKey(ctx, prefix)
 	if err != nil {
 		return k, err
 	}
@@ -51,50 +51,50 @@ func (p *partition) lastKey(ctx context.Context, prefix string) (lastKey, error)
 	return k, nil
 }
 
-// readLastKey reads a prefix's last key from the log, or from the bucket if all its messages were purged.
-func (p *partition) readLastKey(ctx context.Context, prefix string) (lastKey, error) {
-	if isRequest(prefix) {
+// readLastAppendKey reads a prefix's last key from the log, or from the bucket if all its messages were purged.
+func (p *partition) readLastAppendKey(ctx context.Context, prefix string) (lastKeyedAppend, error) {
+	if isRequestKeyPrefix(prefix) {
 		return p.readRequestKey(ctx, prefix)
 	}
-	token := prefixToken(prefix)
+	token := subjectTokenForPrefix(prefix)
 	m, err := p.lastMessage(ctx, token)
 	if errors.Is(err, errNone) {
 		subj := subject(p.t.name, p.t.identity, p.p, token)
 		switch st, err := p.state(ctx, jetstream.WithSubjectFilter(subj)); {
 		case err != nil:
-			return lastKey{}, err
+			return lastKeyedAppend{}, err
 		case st.Subjects[subj] == 0:
-			return p.orPurged(ctx, prefix, token, lastKey{number: -1})
+			return p.newerOfLogAndPurgedKey(ctx, prefix, token, lastKeyedAppend{number: -1})
 		}
 		// The subject has a message that the first read did not find. It is either new or damaged, so read again.
 		// Treating a damaged message as absent would append its rows twice.
 		if m, err = p.lastMessage(ctx, token); errors.Is(err, errNone) {
-			return lastKey{}, fmt.Errorf("%v: the last message with a key under %q is damaged on the server's disk: %w", p, prefix, tidemill.ErrCorrupt)
+			return lastKeyedAppend{}, fmt.Errorf("%v: the last message with a key under %q is damaged on the server's disk: %w", p, prefix, tidemill.ErrCorrupt)
 		}
 	}
 	if err != nil {
-		return lastKey{}, err
+		return lastKeyedAppend{}, err
 	}
-	got, number, err := source.ParseKey(m.Key)
+	got, number, err := source.SplitAppendKey(m.Key)
 	if err != nil || got != prefix {
-		return lastKey{}, fmt.Errorf("%v sequence %d has key %q where one under %q was expected: %w", p, m.seq, m.Key, prefix, tidemill.ErrCorrupt)
+		return lastKeyedAppend{}, fmt.Errorf("%v sequence %d has key %q where one under %q was expected: %w", p, m.seq, m.Key, prefix, tidemill.ErrCorrupt)
 	}
-	return p.orPurged(ctx, prefix, token, lastKey{number: number, rows: tidemill.Range{First: m.First, Next: m.Next()}, seq: m.seq})
+	return p.newerOfLogAndPurgedKey(ctx, prefix, token, lastKeyedAppend{number: number, rows: tidemill.Range{First: m.First, Next: m.Next()}, seq: m.seq})
 }
 
-// orPurged returns the last append key with a prefix. That is the argument held, which was found in the log, unless the
+// newerOfLogAndPurgedKey returns the last append key with a prefix. That is the argument held, which was found in the log, unless the
 // key-value bucket has a later key whose message was purged or deleted manually.
 //
 // The bucket's key is ignored if the log cannot have lost that message. A producer of an earlier release may have
 // written the key to a stream that was restored from a backup. Trusting it would skip its rows as duplicates.
-func (p *partition) orPurged(ctx context.Context, prefix, token string, held lastKey) (lastKey, error) {
+func (p *partition) newerOfLogAndPurgedKey(ctx context.Context, prefix, token string, held lastKeyedAppend) (lastKeyedAppend, error) {
 	gone, err := p.readPurgedKey(ctx, prefix, token)
 	if err != nil || gone.number <= held.number {
 		return held, err
 	}
 	st, err := p.state(ctx)
 	if err != nil {
-		return lastKey{}, err
+		return lastKeyedAppend{}, err
 	}
 	switch {
 	case st.LastSeq == 0: // the log never had a message
@@ -109,24 +109,24 @@ func (p *partition) orPurged(ctx context.Context, prefix, token string, held las
 	return gone, nil
 }
 
-func (p *partition) readPurgedKey(ctx context.Context, prefix, token string) (lastKey, error) {
-	value, _, err := p.t.s.bucketValue(ctx, lastKeyKey(p.t.name, p.t.identity, p.p, token))
+func (p *partition) readPurgedKey(ctx context.Context, prefix, token string) (lastKeyedAppend, error) {
+	value, _, err := p.t.s.bucketValue(ctx, lastAppendEntryKey(p.t.name, p.t.identity, p.p, token))
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
-		return lastKey{number: -1}, nil
+		return lastKeyedAppend{number: -1}, nil
 	}
 	if err != nil {
-		return lastKey{}, wrap(err, "read the last key under %q of %v", prefix, p)
+		return lastKeyedAppend{}, wrapError(err, "read the last key under %q of %v", prefix, p)
 	}
-	var k purgedKey
+	var k purgedAppendKey
 	if err := json.Unmarshal(value, &k); err != nil || k.Prefix != prefix {
-		return lastKey{}, fmt.Errorf("the stored last key of prefix %q in %v cannot be read: %w", prefix, p, tidemill.ErrCorrupt)
+		return lastKeyedAppend{}, fmt.Errorf("the stored last key of prefix %q in %v cannot be read: %w", prefix, p, tidemill.ErrCorrupt)
 	}
-	return lastKey{number: k.Number, rows: k.Rows}, nil
+	return lastKeyedAppend{number: k.Number, rows: k.Rows}, nil
 }
 
-// keepKey saves the key of m in the bucket before m is purged.
-func (p *partition) keepKey(ctx context.Context, m message) error {
-	prefix, number, err := source.ParseKey(m.Key)
+// saveKeyBeforePurge saves the key of m in the bucket before m is purged.
+func (p *partition) saveKeyBeforePurge(ctx context.Context, m message) error {
+	prefix, number, err := source.SplitAppendKey(m.Key)
 	if err != nil {
 		return fmt.Errorf("%v sequence %d: %w: %w", p, m.seq, tidemill.ErrCorrupt, err)
 	}
@@ -134,29 +134,29 @@ func (p *partition) keepKey(ctx context.Context, m message) error {
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(purgedKey{prefix, number, tidemill.Range{First: m.First, Next: m.Next()}})
+	b, err := json.Marshal(purgedAppendKey{prefix, number, tidemill.Range{First: m.First, Next: m.Next()}})
 	if err != nil {
 		return fmt.Errorf("encode key %q: %w", m.Key, err)
 	}
 	err = p.t.s.retryBriefly(ctx, func(ctx context.Context) error {
-		_, err := kv.Put(ctx, lastKeyKey(p.t.name, p.t.identity, p.p, prefixToken(prefix)), b)
+		_, err := kv.Put(ctx, lastAppendEntryKey(p.t.name, p.t.identity, p.p, subjectTokenForPrefix(prefix)), b)
 		return err
 	})
-	return wrap(err, "save key %q of %v", m.Key, p)
+	return wrapError(err, "save key %q of %v", m.Key, p)
 }
 
 // offsetsForKey returns the offsets of the earlier append with this key. The key's number must not exceed that of last, the
 // prefix's last key.
-func (p *partition) offsetsForKey(ctx context.Context, last lastKey, key source.Key) (tidemill.Range, error) {
+func (p *partition) offsetsForKey(ctx context.Context, last lastKeyedAppend, key source.Key) (tidemill.Range, error) {
 	if key.Number == last.number {
 		return last.rows, nil
 	}
-	if isRequest(key.Prefix) { // the keys of different requests share a subject, so the binary search below does not apply
-		return tidemill.Range{}, key.OutOfOrder(p.t.name, p.p, last.number)
+	if isRequestKeyPrefix(key.Prefix) { // the keys of different requests share a subject, so the binary search below does not apply
+		return tidemill.Range{}, key.OutOfOrderError(p.t.name, p.p, last.number)
 	}
 	// Key numbers increase with sequences, so binary-search the prefix's messages for the first number at or above the
 	// wanted one.
-	token := prefixToken(key.Prefix)
+	token := subjectTokenForPrefix(key.Prefix)
 	var first message
 	for lo, hi := uint64(1), last.seq; lo <= hi; {
 		mid := lo + (hi-lo)/2
@@ -168,7 +168,7 @@ func (p *partition) offsetsForKey(ctx context.Context, last lastKey, key source.
 		if err != nil {
 			return tidemill.Range{}, err
 		}
-		_, n, err := source.ParseKey(m.Key)
+		_, n, err := source.SplitAppendKey(m.Key)
 		if err != nil {
 			return tidemill.Range{}, err
 		}
@@ -185,15 +185,15 @@ func (p *partition) offsetsForKey(ctx context.Context, last lastKey, key source.
 	if err != nil {
 		return tidemill.Range{}, err
 	}
-	if b.firstOffset > 0 && (first.seq == 0 || p.isFirst(ctx, first, token)) {
+	if b.firstOffset > 0 && (first.seq == 0 || p.isOldestOnSubject(ctx, first, token)) {
 		return tidemill.Range{}, fmt.Errorf("%v: key %q was appended before %q, and the older rows have been dropped: %w",
-			p, key.Stored(), source.FormatKey(key.Prefix, last.number), tidemill.ErrExists)
+			p, key.StoredForm(), source.FormatAppendKey(key.Prefix, last.number), tidemill.ErrExists)
 	}
-	return tidemill.Range{}, key.OutOfOrder(p.t.name, p.p, last.number)
+	return tidemill.Range{}, key.OutOfOrderError(p.t.name, p.p, last.number)
 }
 
-// isFirst reports whether m is the oldest stored message with this subject token.
-func (p *partition) isFirst(ctx context.Context, m message, token string) bool {
+// isOldestOnSubject reports whether m is the oldest stored message with this subject token.
+func (p *partition) isOldestOnSubject(ctx context.Context, m message, token string) bool {
 	f, err := p.messageWithToken(ctx, 1, token)
 	return err == nil && f.seq == m.seq
 }

@@ -27,8 +27,8 @@ type msgRequest struct {
 	NextFor string `json:"next_by_subj,omitempty"`
 }
 
-// fromLeader reads a message from the stream's leader. It returns jetstream.ErrMsgNotFound if there is none.
-func (s *Stream) fromLeader(ctx context.Context, stream string, request msgRequest) (*jetstream.RawStreamMsg, error) {
+// readMessageFromLeader reads a message from the stream's leader. It returns jetstream.ErrMsgNotFound if there is none.
+func (s *Stream) readMessageFromLeader(ctx context.Context, stream string, request msgRequest) (*jetstream.RawStreamMsg, error) {
 	body, err := json.Marshal(request)
 	if err != nil {
 		return nil, fmt.Errorf("encode a request: %w", err)
@@ -86,7 +86,7 @@ func (s *Stream) bucketValue(ctx context.Context, key string) ([]byte, uint64, e
 	defer cancel()
 	var m *jetstream.RawStreamMsg
 	err := s.retryUntilDone(ctx, func(ctx context.Context) (err error) {
-		m, err = s.fromLeader(ctx, bucketStream, msgRequest{LastFor: bucketSubjects + key})
+		m, err = s.readMessageFromLeader(ctx, bucketStream, msgRequest{LastFor: bucketSubjects + key})
 		return err
 	})
 	switch {
@@ -114,7 +114,7 @@ func (s *Stream) bucketEntries(ctx context.Context, pattern string) (map[string]
 		return err
 	})
 	if err != nil {
-		return nil, wrap(err, "list %q", pattern)
+		return nil, wrapError(err, "list %q", pattern)
 	}
 	type entry struct {
 		key   string
@@ -133,7 +133,7 @@ func (s *Stream) bucketEntries(ctx context.Context, pattern string) (map[string]
 			if err == nil {
 				found <- entry{key, v}
 			}
-			return wrap(err, "list %q", pattern)
+			return wrapError(err, "list %q", pattern)
 		})
 	}
 	if err := g.Wait(); err != nil {

@@ -32,16 +32,16 @@ const (
 	maxMessageRows = 8 * MaxAppendBytes
 )
 
-// pendingWrites holds the end and the last keys of a partition that have yet to be written to the bucket.
-type pendingWrites struct {
+// unsavedEndAndKeys holds the end and the last keys of a partition that have yet to be written to the bucket.
+type unsavedEndAndKeys struct {
 	end     logEnd
-	keys    map[string]lastKey // last keys, by key prefix
-	writing bool               // whether a goroutine is writing to the bucket
+	keys    map[string]lastKeyedAppend // last keys, by key prefix
+	writing bool                       // whether a goroutine is writing to the bucket
 }
 
 // recordLogEnd records an end of the log: a message's sequence, and the offset after its last row.
 func (p *partition) recordLogEnd(seq uint64, next int64) {
-	p.raiseHighestNext(next)
+	p.raiseKnownEndOffset(next)
 	p.mu.Lock()
 	if seq > p.known.Seq {
 		p.known = logEnd{seq, next}
@@ -49,29 +49,29 @@ func (p *partition) recordLogEnd(seq uint64, next int64) {
 	p.mu.Unlock()
 }
 
-// saveEndLater schedules a background write of the log's end and a prefix's last key to the bucket. link is the
+// scheduleLogEndSave schedules a background write of the log's end and a prefix's last key to the bucket. link is the
 // connection on which the append was acknowledged.
-func (p *partition) saveEndLater(link uint64, at logEnd, prefix string, k lastKey) {
+func (p *partition) scheduleLogEndSave(link uint64, at logEnd, prefix string, k lastKeyedAppend) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if link != p.cacheLink || at.Seq <= p.pending.end.Seq {
 		return
 	}
 	p.pending.end = at
-	if k.number >= 0 && !isRequest(prefix) {
+	if k.number >= 0 && !isRequestKeyPrefix(prefix) {
 		if p.pending.keys == nil {
-			p.pending.keys = map[string]lastKey{}
+			p.pending.keys = map[string]lastKeyedAppend{}
 		}
 		p.pending.keys[prefix] = k
 	}
-	if !p.pending.writing && p.t.s.addWriter() {
+	if !p.pending.writing && p.t.s.trackBackgroundWriter() {
 		p.pending.writing = true
-		go p.flushPending()
+		go p.flushEndAndKeys()
 	}
 }
 
-// flushPending writes the pending end and keys to the bucket until there are no more changes.
-func (p *partition) flushPending() {
+// flushEndAndKeys writes the pending end and keys to the bucket until there are no more changes.
+func (p *partition) flushEndAndKeys() {
 	s := p.t.s
 	defer s.writers.Done()
 	for written := (logEnd{}); ; {
@@ -99,15 +99,15 @@ func (p *partition) flushPending() {
 	}
 }
 
-func (p *partition) storeEndAndKeys(ctx context.Context, link uint64, at logEnd, keys map[string]lastKey) error {
+func (p *partition) storeEndAndKeys(ctx context.Context, link uint64, at logEnd, keys map[string]lastKeyedAppend) error {
 	for prefix, k := range keys {
-		err := putIfNewer(ctx, p.t.s, link, lastKeyKey(p.t.name, p.t.identity, p.p, prefixToken(prefix)), purgedKey{prefix, k.number, k.rows},
-			func(old purgedKey) bool { return old.Number >= k.number })
+		err := putIfNewer(ctx, p.t.s, link, lastAppendEntryKey(p.t.name, p.t.identity, p.p, subjectTokenForPrefix(prefix)), purgedAppendKey{prefix, k.number, k.rows},
+			func(old purgedAppendKey) bool { return old.Number >= k.number })
 		if err != nil {
 			return err
 		}
 	}
-	return putIfNewer(ctx, p.t.s, link, endKey(p.t.name, p.t.identity, p.p), at, func(old logEnd) bool { return old.Seq >= at.Seq })
+	return putIfNewer(ctx, p.t.s, link, logEndKey(p.t.name, p.t.identity, p.p), at, func(old logEnd) bool { return old.Seq >= at.Seq })
 }
 
 // putIfNewer writes v under key in the key-value bucket, unless the stored value is at least as new, which the callback
@@ -144,28 +144,28 @@ func putIfNewer[T any](ctx context.Context, s *Stream, link uint64, key string, 
 	return fmt.Errorf("write %s: %w", key, tidemill.ErrUnavailable)
 }
 
-// notedEnd returns the partition's end as stored in the bucket, or the zero end if there is none.
-func (p *partition) notedEnd(ctx context.Context) (e logEnd, err error) {
-	data, _, err := p.t.s.bucketValue(ctx, endKey(p.t.name, p.t.identity, p.p))
+// storedLogEnd returns the partition's end as stored in the bucket, or the zero end if there is none.
+func (p *partition) storedLogEnd(ctx context.Context) (e logEnd, err error) {
+	data, _, err := p.t.s.bucketValue(ctx, logEndKey(p.t.name, p.t.identity, p.p))
 	switch {
 	case errors.Is(err, jetstream.ErrKeyNotFound):
 		return logEnd{}, nil
 	case err != nil:
-		return logEnd{}, wrap(err, "read the end offset of %v", p)
+		return logEnd{}, wrapError(err, "read the end offset of %v", p)
 	case json.Unmarshal(data, &e) != nil:
 		return logEnd{}, nil
 	}
 	return e, nil
 }
 
-// lastEnd returns the newest known end of the log, from the cache or the bucket, whose sequence is not above the given
+// newestKnownLogEnd returns the newest known end of the log, from the cache or the bucket, whose sequence is not above the given
 // one. It waits briefly for the end at exactly that sequence, which its producer may be about to store.
-func (p *partition) lastEnd(ctx context.Context, last uint64) (logEnd, error) {
+func (p *partition) newestKnownLogEnd(ctx context.Context, last uint64) (logEnd, error) {
 	p.mu.Lock()
 	best := p.known
 	p.mu.Unlock()
 	for until := time.Now().Add(noteWait); best.Seq != last; {
-		e, err := p.notedEnd(ctx)
+		e, err := p.storedLogEnd(ctx)
 		if err != nil {
 			return logEnd{}, err
 		}
@@ -176,17 +176,17 @@ func (p *partition) lastEnd(ctx context.Context, last uint64) (logEnd, error) {
 			break
 		}
 		if !retry.Sleep(ctx, noteEvery/5) {
-			return logEnd{}, wrap(ctx.Err(), "read the end offset of %v", p)
+			return logEnd{}, wrapError(ctx.Err(), "read the end offset of %v", p)
 		}
 	}
 	return best, nil
 }
 
-// nextAfterEmptied returns the next offset of a log whose messages were all deleted; last is the sequence of its final
+// nextOffsetOfEmptiedLog returns the next offset of a log whose messages were all deleted; last is the sequence of its final
 // message. Offsets are never reused. If the row counts of the last messages were not recorded, it skips the largest
 // number of rows that they could have held.
-func (p *partition) nextAfterEmptied(ctx context.Context, last uint64) (int64, error) {
-	e, err := p.lastEnd(ctx, last)
+func (p *partition) nextOffsetOfEmptiedLog(ctx context.Context, last uint64) (int64, error) {
+	e, err := p.newestKnownLogEnd(ctx, last)
 	if err != nil || e.Seq == last {
 		return e.Next, err
 	}
@@ -196,8 +196,8 @@ func (p *partition) nextAfterEmptied(ctx context.Context, last uint64) (int64, e
 	return next, nil
 }
 
-// addWriter registers a goroutine that Close waits for. It returns false if the stream is closed.
-func (s *Stream) addWriter() bool {
+// trackBackgroundWriter registers a goroutine that Close waits for. It returns false if the stream is closed.
+func (s *Stream) trackBackgroundWriter() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {

@@ -66,7 +66,7 @@ func stream(t *testing.T, nc *natsgo.Conn, cfg nats.Config) *nats.Stream {
 }
 
 func TestConformance(t *testing.T) {
-	testrun.FewChecks(t, testrun.SlowSize(t, 20, 100))
+	testrun.LimitPropertyChecks(t, testrun.SlowSize(t, 20, 100))
 	dirs := map[source.Stream]string{}
 	brokers := map[source.Stream]*broker.Broker{}
 	open := func(bc broker.Config, nc nats.Config) sourcetest.Open {
@@ -92,7 +92,7 @@ func TestConformance(t *testing.T) {
 	})
 	// Partitions without their own limit grow until they reach the store's limit.
 	t.Run("Growing", func(t *testing.T) {
-		sourcetest.RunFull(t, open(broker.Config{MaxStore: 6 << 20}, nats.Config{}))
+		sourcetest.RunFullStreamTests(t, open(broker.Config{MaxStore: 6 << 20}, nats.Config{}))
 	})
 }
 

@@ -29,18 +29,18 @@ type partition struct {
 
 	// The following fields are guarded by the append lock, the channel turn.
 	tail    *logTail
-	link    uint64             // number of the connection on which the cached tail was read
-	keys    map[string]lastKey // last key of each prefix, valid as of the cached tail
-	growErr error              // error from the last failed attempt to grow the partition
+	link    uint64                     // number of the connection on which the cached tail was read
+	keys    map[string]lastKeyedAppend // last key of each prefix, valid as of the cached tail
+	growErr error                      // error from the last failed attempt to grow the partition
 
 	mu        sync.Mutex
-	cacheLink uint64        // guarded by mu; number of the connection on which the fields below were read
-	firstSeq  uint64        // guarded by mu; first stored sequence when last read; 0 if never read
-	cached    cachedBounds  // guarded by mu; the partition's bounds when they were last read
-	known     logEnd        // guarded by mu; newest end of the log that this process has seen
-	pending   pendingWrites // guarded by mu; the end and the keys that have yet to be written to the bucket
+	cacheLink uint64            // guarded by mu; number of the connection on which the fields below were read
+	firstSeq  uint64            // guarded by mu; first stored sequence when last read; 0 if never read
+	cached    cachedBounds      // guarded by mu; the partition's bounds when they were last read
+	known     logEnd            // guarded by mu; newest end of the log that this process has seen
+	pending   unsavedEndAndKeys // guarded by mu; the end and the keys that have yet to be written to the bucket
 
-	requests map[string]*requestSlot // guarded by mu; indexes of request keys, by subject token
+	requests map[string]*requestKeyIndex // guarded by mu; indexes of request keys, by subject token
 }
 
 // cachedBounds holds a partition's bounds together with the stream state for which they are valid.
@@ -78,15 +78,15 @@ func (p *partition) dropStaleCache() (link uint64) {
 	defer p.mu.Unlock()
 	if link = p.t.s.connectionNumber(); link != p.cacheLink {
 		p.cacheLink, p.firstSeq, p.cached, p.known = link, 0, cachedBounds{}, logEnd{}
-		p.pending = pendingWrites{writing: p.pending.writing}
+		p.pending = unsavedEndAndKeys{writing: p.pending.writing}
 		p.requests = nil
 		p.highestNext.Store(0)
 	}
 	return link
 }
 
-// raiseHighestNext records that the log extends at least to the offset next.
-func (p *partition) raiseHighestNext(next int64) {
+// raiseKnownEndOffset records that the log extends at least to the offset next.
+func (p *partition) raiseKnownEndOffset(next int64) {
 	for {
 		old := p.highestNext.Load()
 		if next <= old || p.highestNext.CompareAndSwap(old, next) {
@@ -165,7 +165,7 @@ func (p *partition) fetchMessage(ctx context.Context, m msgRequest) (*jetstream.
 	cfg := &p.st.CachedInfo().Config
 	switch {
 	case cfg.AllowDirect && cfg.Replicas > 1:
-		return p.t.s.fromLeader(ctx, streamName(p.t.name, p.p), m)
+		return p.t.s.readMessageFromLeader(ctx, streamName(p.t.name, p.p), m)
 	case m.LastFor != "":
 		return p.st.GetLastMsgForSubject(ctx, m.LastFor)
 	}
@@ -176,7 +176,7 @@ func (p *partition) fetchMessage(ctx context.Context, m msgRequest) (*jetstream.
 func (p *partition) get(ctx context.Context, fetch func(context.Context) (*jetstream.RawStreamMsg, error)) (message, error) {
 	done, err := p.t.s.loads.acquire(ctx)
 	if err != nil {
-		return message{}, wrap(err, "read %v", p)
+		return message{}, wrapError(err, "read %v", p)
 	}
 	var m *jetstream.RawStreamMsg
 	err = p.t.s.retryUntilDone(ctx, func(ctx context.Context) (err error) {
@@ -190,7 +190,7 @@ func (p *partition) get(ctx context.Context, fetch func(context.Context) (*jetst
 	case errors.Is(err, jetstream.ErrStreamNotFound):
 		return message{}, p.t.deletedError()
 	case err != nil:
-		return message{}, wrap(err, "read %v", p)
+		return message{}, wrapError(err, "read %v", p)
 	}
 	return p.parse(m)
 }
@@ -203,7 +203,7 @@ func (s *Stream) retryUntilDone(ctx context.Context, f func(context.Context) err
 		reconnects := s.connectionNumber()
 		err := f(actx)
 		cancel()
-		if err == nil || !isTransient(err) && !s.shuttingDown(ctx, err, reconnects) {
+		if err == nil || !isTransient(err) && !s.isShutdownRefusal(ctx, err, reconnects) {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -215,11 +215,11 @@ func (s *Stream) retryUntilDone(ctx context.Context, f func(context.Context) err
 	}
 }
 
-// shuttingDown reports whether an out-of-space refusal came from a server that is shutting down. Such a server refuses
+// isShutdownRefusal reports whether an out-of-space refusal came from a server that is shutting down. Such a server refuses
 // all writes, and accepts them again after its restart. reconnects is the reconnect count from before the refused
 // request. If the count has changed, the server is assumed to have restarted.
-func (s *Stream) shuttingDown(ctx context.Context, refusal error, reconnects uint64) bool {
-	if !isFull(refusal) {
+func (s *Stream) isShutdownRefusal(ctx context.Context, refusal error, reconnects uint64) bool {
+	if !isOutOfSpace(refusal) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.AttemptTimeout)
@@ -268,8 +268,8 @@ func (p *partition) info(ctx context.Context, opts ...jetstream.StreamInfoOpt) (
 	return info, err
 }
 
-// nextValid returns the first valid frame at or after sequence seq, skipping corrupt and foreign messages.
-func (p *partition) nextValid(ctx context.Context, seq uint64) (message, error) {
+// nextValidFrame returns the first valid frame at or after sequence seq, skipping corrupt and foreign messages.
+func (p *partition) nextValidFrame(ctx context.Context, seq uint64) (message, error) {
 	for {
 		m, err := p.messageFrom(ctx, seq)
 		if !errors.Is(err, tidemill.ErrCorrupt) {
@@ -290,7 +290,7 @@ func (p *partition) state(ctx context.Context, opts ...jetstream.StreamInfoOpt) 
 	case errors.Is(err, jetstream.ErrStreamNotFound):
 		return jetstream.StreamState{}, p.t.deletedError()
 	case err != nil:
-		return jetstream.StreamState{}, wrap(err, "read %v", p)
+		return jetstream.StreamState{}, wrapError(err, "read %v", p)
 	case info.Config.Metadata[metaIdentity] != p.t.identity: // the stream belongs to a newer topic of the same name
 		return jetstream.StreamState{}, p.t.deletedError()
 	}
@@ -310,7 +310,7 @@ func (p *partition) readTail(ctx context.Context) (logTail, error) {
 	case err == nil && m.seq >= st.LastSeq:
 		t = logTail{seq: m.seq, next: m.Next()}
 	case err == nil, errors.Is(err, errNone), errors.Is(err, tidemill.ErrCorrupt):
-		if t, err = p.tailBelow(ctx); err != nil {
+		if t, err = p.findLastValidTail(ctx); err != nil {
 			return logTail{}, err
 		}
 	default:
@@ -320,16 +320,16 @@ func (p *partition) readTail(ctx context.Context) (logTail, error) {
 	return t, nil
 }
 
-// tailBelow finds the end of a log whose newest message is missing or is not a valid frame. Messages from other
+// findLastValidTail finds the end of a log whose newest message is missing or is not a valid frame. Messages from other
 // programs hold no rows and are skipped. Offsets of rows that an operator or an age limit has deleted are not reused.
-func (p *partition) tailBelow(ctx context.Context) (logTail, error) {
+func (p *partition) findLastValidTail(ctx context.Context) (logTail, error) {
 	st, err := p.state(ctx, jetstream.WithDeletedDetails(true))
 	if err != nil {
 		return logTail{}, err
 	}
 	t := logTail{seq: st.LastSeq}
 	if st.Msgs == 0 {
-		t.next, err = p.nextAfterEmptied(ctx, st.LastSeq)
+		t.next, err = p.nextOffsetOfEmptiedLog(ctx, st.LastSeq)
 		return t, err
 	}
 	var torn [][2]int64 // offset ranges stated in corrupt messages, newest first
@@ -359,7 +359,7 @@ func (p *partition) tailBelow(ctx context.Context) (logTail, error) {
 		}
 	}
 	if slices.Contains(st.Deleted, st.LastSeq) {
-		e, err := p.lastEnd(ctx, st.LastSeq)
+		e, err := p.newestKnownLogEnd(ctx, st.LastSeq)
 		t.next = max(t.next, e.Next)
 		return t, err
 	}
@@ -388,7 +388,7 @@ func (p *partition) bounds(ctx context.Context) (bounds, error) {
 	if known.streamFingerprint == now && !known.empty() {
 		return known.bounds, nil
 	}
-	b, ok := p.notedBounds(ctx, st, known.bounds)
+	b, ok := p.boundsWithoutReading(ctx, st, known.bounds)
 	if !ok {
 		if b, err = p.readBounds(ctx); err != nil {
 			return bounds{}, err
@@ -401,10 +401,10 @@ func (p *partition) bounds(ctx context.Context) (bounds, error) {
 	return b, nil
 }
 
-// notedBounds derives the bounds of a log in state st without reading messages. The first offset is 0 for sequence 1,
+// boundsWithoutReading derives the bounds of a log in state st without reading messages. The first offset is 0 for sequence 1,
 // or is taken from the previously known bounds (before). The end comes from the cache or the bucket. ok is false if
 // either is unknown.
-func (p *partition) notedBounds(ctx context.Context, st jetstream.StreamState, before bounds) (b bounds, ok bool) {
+func (p *partition) boundsWithoutReading(ctx context.Context, st jetstream.StreamState, before bounds) (b bounds, ok bool) {
 	if st.Msgs == 0 {
 		return b, false
 	}
@@ -421,7 +421,7 @@ func (p *partition) notedBounds(ctx context.Context, st jetstream.StreamState, b
 	p.mu.Unlock()
 	if last.Seq != st.LastSeq {
 		var err error
-		if last, err = p.notedEnd(ctx); err != nil || last.Seq != st.LastSeq {
+		if last, err = p.storedLogEnd(ctx); err != nil || last.Seq != st.LastSeq {
 			return b, false
 		}
 		p.recordLogEnd(last.Seq, last.Next)
@@ -448,7 +448,7 @@ func (p *partition) readBounds(ctx context.Context) (bounds, error) {
 
 // firstSeqAndOffset returns the first stored sequence at or after seq, and the offset of its first row.
 func (p *partition) firstSeqAndOffset(ctx context.Context, seq uint64, end logTail) (uint64, int64, error) {
-	m, err := p.nextValid(ctx, seq)
+	m, err := p.nextValidFrame(ctx, seq)
 	if errors.Is(err, errNone) {
 		m, err = message{seq: end.seq + 1, Frame: frame.Frame{First: end.next}}, nil
 	}
@@ -499,7 +499,7 @@ func (p *partition) seqForOffset(ctx context.Context, b bounds, offset int64) (u
 			mid = lo + uint64(float64(hi-lo)*(float64(offset-loOff)/float64(hiOff-loOff)))
 		}
 		mid = min(max(mid, lo), hi)
-		m, err := p.nextValid(ctx, mid)
+		m, err := p.nextValidFrame(ctx, mid)
 		if errors.Is(err, errNone) {
 			hi, hiOff = mid-1, offset+1
 			continue

@@ -51,12 +51,12 @@ func (r *reader) pull(ctx context.Context) error {
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return r.p.t.deletedError()
 	}
-	if apiCode(err) == codeConsumerLimit {
+	if jetStreamErrorCode(err) == codeConsumerLimit {
 		return fmt.Errorf("read %v: %w: the server allows no more consumers, and each reader of a partition needs one; raise max_consumers of the account or of stream %s: %w",
 			r.p, tidemill.ErrFull, streamName(r.p.t.name, r.p.p), err)
 	}
 	if err != nil {
-		return wrap(err, "read %v", r.p)
+		return wrapError(err, "read %v", r.p)
 	}
 	name := cons.CachedInfo().Name
 	// A recreated topic has streams with the same names. Check the identity now, to be sure that the consumer belongs
@@ -66,7 +66,7 @@ func (r *reader) pull(ctx context.Context) error {
 	}
 	sub, err := nc.SubscribeSync(nc.NewInbox())
 	if err != nil {
-		return wrap(err, "read %v", r.p)
+		return wrapError(err, "read %v", r.p)
 	}
 	defer r.unsubscribe(ctx, sub, name)
 
@@ -103,13 +103,13 @@ func (r *reader) pull(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("encode a pull request: %w", err)
 		}
-		answered, err := r.beginLoad(ctx)
+		answered, err := r.acquireReadSlot(ctx)
 		if err != nil {
 			return err
 		}
 		if err := nc.PublishRequest(next, sub.Subject, request); err != nil {
 			answered()
-			return wrap(err, "read %v", r.p)
+			return wrapError(err, "read %v", r.p)
 		}
 		got, err := r.receivePulledMessages(ctx, sub, batch, heartbeat, answered)
 		if err != nil {
@@ -126,9 +126,9 @@ func (r *reader) pull(ctx context.Context) error {
 	}
 }
 
-// beginLoad acquires a load slot if the next request is for rows that the log already holds. A request that waits for
+// acquireReadSlot acquires a load slot if the next request is for rows that the log already holds. A request that waits for
 // new rows needs no slot.
-func (r *reader) beginLoad(ctx context.Context) (done func(), err error) {
+func (r *reader) acquireReadSlot(ctx context.Context) (done func(), err error) {
 	if r.expect >= r.p.highestNext.Load() {
 		return func() {}, nil
 	}
@@ -142,7 +142,7 @@ func (r *reader) receivePulledMessages(ctx context.Context, sub *nats.Subscripti
 	for got < batch {
 		m, err := sub.NextMsg(2*heartbeat + time.Second)
 		if err != nil {
-			return got, wrap(err, "read %v", r.p)
+			return got, wrapError(err, "read %v", r.p)
 		}
 		if len(m.Data) == 0 && m.Header != nil {
 			switch code := m.Header.Get("Status"); code {
@@ -170,7 +170,7 @@ func (r *reader) receivePulledMessages(ctx context.Context, sub *nats.Subscripti
 		answered()
 		meta, err := m.Metadata()
 		if err != nil {
-			return got, wrap(err, "read %v", r.p)
+			return got, wrapError(err, "read %v", r.p)
 		}
 		if err := r.handleMessage(ctx, meta.Sequence.Stream, FirstAppendTime(m.Header, meta.Timestamp), m.Header.Get(source.WriteHeader), m.Data); err != nil {
 			return got, err

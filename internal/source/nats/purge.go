@@ -108,7 +108,7 @@ func (p *partition) purgeUnneeded(ctx context.Context, d dropOptions) (int64, er
 	each := int64(st.Bytes/max(1, st.Msgs)) + 1
 	if d.bytes > 0 {
 		if some := b.firstSeq + uint64(d.bytes/each) + 1; some < keep {
-			m, err := p.nextValid(ctx, some)
+			m, err := p.nextValidFrame(ctx, some)
 			if errors.Is(err, errNone) { // another process has just purged the message
 				return each, nil
 			}
@@ -138,16 +138,16 @@ func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d 
 			return errHeld
 		}
 	}
-	keys, err := p.keysBelow(ctx, keep)
+	keys, err := p.lastKeyMessagesBefore(ctx, keep)
 	if err != nil {
 		return err
 	}
 	announce := func() error {
-		if err := p.raiseFloor(ctx, floor); err != nil {
+		if err := p.raiseRetentionFloor(ctx, floor); err != nil {
 			return err
 		}
 		for _, m := range keys {
-			if err := p.keepKey(ctx, m); err != nil {
+			if err := p.saveKeyBeforePurge(ctx, m); err != nil {
 				return err
 			}
 		}
@@ -162,7 +162,7 @@ func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d 
 		}
 	}
 	if err := p.t.s.retryBriefly(ctx, func(ctx context.Context) error { return p.st.Purge(ctx, jetstream.WithPurgeSequence(keep)) }); err != nil {
-		return wrap(err, "purge %v", p)
+		return wrapError(err, "purge %v", p)
 	}
 	p.t.s.cfg.Logger.Info("dropped rows that no job needs", "topic", p.t.name, "partition", p.p, "below", floor)
 	if d.exclusive {
@@ -186,12 +186,12 @@ func (p *partition) retentionFloor(ctx context.Context, unread bool) (int64, err
 // formerHoldersCut returns the highest offsets that a topic's former retention holders, such as finished jobs, had reached, or nil
 // if there were none. It also returns the revision of the bucket entry that stores them.
 func (s *Stream) formerHoldersCut(ctx context.Context, name, identity string) (tidemill.Cut, uint64, error) {
-	data, rev, err := s.bucketValue(ctx, doneKey(name, identity))
+	data, rev, err := s.bucketValue(ctx, formerHoldersKey(name, identity))
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return nil, 0, nil
 	}
 	if err != nil {
-		return nil, 0, wrap(err, "read the progress of former readers of topic %q", name)
+		return nil, 0, wrapError(err, "read the progress of former readers of topic %q", name)
 	}
 	var cut tidemill.Cut
 	if err := json.Unmarshal(data, &cut); err != nil {
@@ -200,15 +200,15 @@ func (s *Stream) formerHoldersCut(ctx context.Context, name, identity string) (t
 	return cut, rev, nil
 }
 
-// recordProgress saves the offsets of a retention holder that is about to be removed. It merges them into the highest
+// saveFormerHolderOffsets saves the offsets of a retention holder that is about to be removed. It merges them into the highest
 // offsets that the topic's former holders reached.
-func (t *topic) recordProgress(ctx context.Context, key string) error {
+func (t *topic) saveFormerHolderOffsets(ctx context.Context, key string) error {
 	data, _, err := t.s.bucketValue(ctx, key)
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return nil
 	}
 	if err != nil {
-		return wrap(err, "read a retention hold on topic %q", t.name)
+		return wrapError(err, "read a retention hold on topic %q", t.name)
 	}
 	var cut tidemill.Cut
 	if json.Unmarshal(data, &cut) != nil {
@@ -235,18 +235,18 @@ func (t *topic) recordProgress(ctx context.Context, key string) error {
 			return fmt.Errorf("encode a cut: %w", err)
 		}
 		if rev == 0 {
-			_, err = kv.Create(ctx, doneKey(t.name, t.identity), b)
+			_, err = kv.Create(ctx, formerHoldersKey(t.name, t.identity), b)
 		} else {
-			_, err = kv.Update(ctx, doneKey(t.name, t.identity), b, rev)
+			_, err = kv.Update(ctx, formerHoldersKey(t.name, t.identity), b, rev)
 		}
 		if !errors.Is(err, jetstream.ErrKeyExists) && !errors.Is(err, jetstream.ErrKeyRevisionMismatch) && !isConflict(err) {
-			return wrap(err, "record how far topic %q was read", t.name)
+			return wrapError(err, "record how far topic %q was read", t.name)
 		}
 	}
 }
 
-// storedKeep is the JSON form of a topic's source.Keep in the bucket.
-type storedKeep struct {
+// storedRetentionPolicy is the JSON form of a topic's source.Keep in the bucket.
+type storedRetentionPolicy struct {
 	Seconds float64 `json:"seconds,omitempty"`
 	Bytes   int64   `json:"bytes,omitempty"`
 	Room    bool    `json:"room,omitempty"`
@@ -259,7 +259,7 @@ func (s *Stream) SetKeep(ctx context.Context, name string, k source.Keep) error 
 	}
 	r, _, err := s.loadTopicRecord(ctx, name)
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
-		return s.notFound(ctx, name)
+		return s.topicNotFoundError(ctx, name)
 	}
 	if err != nil {
 		return err
@@ -268,19 +268,22 @@ func (s *Stream) SetKeep(ctx context.Context, name string, k source.Keep) error 
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(storedKeep{k.Age.Seconds(), k.Bytes, k.Room})
+	b, err := json.Marshal(storedRetentionPolicy{k.Age.Seconds(), k.Bytes, k.Room})
 	if err != nil {
 		return fmt.Errorf("encode the retention policy: %w", err)
 	}
-	err = s.retryBriefly(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, keepKey(name, r.Identity), b); return err })
-	return wrap(err, "store the retention policy of topic %q", name)
+	err = s.retryBriefly(ctx, func(ctx context.Context) error {
+		_, err := kv.Put(ctx, retentionPolicyKey(name, r.Identity), b)
+		return err
+	})
+	return wrapError(err, "store the retention policy of topic %q", name)
 }
 
 // Keep implements source.RetentionStream.
 func (s *Stream) Keep(ctx context.Context, name string) (source.Keep, error) {
 	r, _, err := s.loadTopicRecord(ctx, name)
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
-		return source.Keep{}, s.notFound(ctx, name)
+		return source.Keep{}, s.topicNotFoundError(ctx, name)
 	}
 	if err != nil {
 		return source.Keep{}, err
@@ -289,18 +292,18 @@ func (s *Stream) Keep(ctx context.Context, name string) (source.Keep, error) {
 }
 
 func (s *Stream) readRetentionPolicy(ctx context.Context, name, identity string) (source.Keep, error) {
-	data, _, err := s.bucketValue(ctx, keepKey(name, identity))
+	data, _, err := s.bucketValue(ctx, retentionPolicyKey(name, identity))
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return source.Keep{}, nil
 	}
 	if err != nil {
-		return source.Keep{}, wrap(err, "read the retention policy of topic %q", name)
+		return source.Keep{}, wrapError(err, "read the retention policy of topic %q", name)
 	}
-	return parseKeep(name, data)
+	return parseRetentionPolicy(name, data)
 }
 
-func parseKeep(name string, data []byte) (source.Keep, error) {
-	var k storedKeep
+func parseRetentionPolicy(name string, data []byte) (source.Keep, error) {
+	var k storedRetentionPolicy
 	if err := json.Unmarshal(data, &k); err != nil {
 		return source.Keep{}, fmt.Errorf("the retention policy of topic %q cannot be read: %w", name, tidemill.ErrCorrupt)
 	}
@@ -321,7 +324,7 @@ func (s *Stream) Expire(ctx context.Context, now time.Time) error {
 	for _, name := range names {
 		t, err := s.Open(ctx, name)
 		if err == nil {
-			if data := keeps[keepKey(name, t.(*topic).identity)]; data != nil {
+			if data := keeps[retentionPolicyKey(name, t.(*topic).identity)]; data != nil {
 				err = t.(*topic).expire(ctx, data, now)
 			}
 		}
@@ -333,7 +336,7 @@ func (s *Stream) Expire(ctx context.Context, now time.Time) error {
 }
 
 func (t *topic) expire(ctx context.Context, data []byte, now time.Time) error {
-	k, err := parseKeep(t.name, data)
+	k, err := parseRetentionPolicy(t.name, data)
 	if err != nil {
 		return err
 	}

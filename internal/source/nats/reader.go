@@ -21,9 +21,9 @@ import (
 type reader struct {
 	p       *partition
 	cancel  context.CancelFunc
-	done    chan struct{} // closed when the goroutine has ended
-	cur     *rows.Cursor  // the caller's read position; used only by the caller's goroutine
-	current messageSize   // size of the cursor's current piece; used only by the caller's goroutine
+	done    chan struct{}     // closed when the goroutine has ended
+	cur     *rows.BatchCursor // the caller's read position; used only by the caller's goroutine
+	current messageSize       // size of the cursor's current piece; used only by the caller's goroutine
 
 	wake     chan struct{} // signaled when a piece is queued or err is set; capacity 1
 	consumed chan struct{} // signaled when the caller has consumed rows; capacity 1
@@ -44,7 +44,7 @@ type reader struct {
 }
 
 type fetchedPiece struct {
-	rows.Piece
+	rows.AppendedPiece
 	size int
 }
 
@@ -56,7 +56,7 @@ func newReader(p *partition, offset int64, seq uint64) *reader {
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &reader{
 		p: p, cancel: cancel, done: make(chan struct{}),
-		cur:  rows.NewCursor(p.p, offset, p.t.s.cfg.Mem),
+		cur:  rows.NewBatchCursor(p.p, offset, p.t.s.cfg.Mem),
 		wake: make(chan struct{}, 1), consumed: make(chan struct{}, 1),
 		end: max(offset, p.highestNext.Load()), nextSeq: seq, expect: offset,
 		decoders: frame.NewDecoders(p.t.schemaOf, p.t.s.cfg.Mem),
@@ -81,7 +81,7 @@ func (r *reader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
 			return b, fmt.Errorf("%v: %w", r.p, err)
 		}
 		if ok {
-			return r.handOut(b)
+			return r.trackUnreadAndReturn(b)
 		}
 		r.mu.Lock()
 		err, empty := r.err, len(r.queue) == 0
@@ -100,10 +100,10 @@ func (r *reader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
 	}
 }
 
-// handOut records how much of the current message is still unread, and returns b. With many readers, one message can
+// trackUnreadAndReturn records how much of the current message is still unread, and returns b. With many readers, one message can
 // exceed a reader's prefetch share. The last rows of such a message are copied, because the caller still holds them
 // when the next message arrives. Without the copy, both messages would stay in memory.
-func (r *reader) handOut(b tidemill.Batch) (tidemill.Batch, error) {
+func (r *reader) trackUnreadAndReturn(b tidemill.Batch) (tidemill.Batch, error) {
 	rest := int(int64(r.current.bytes) * int64(r.cur.Rest()) / int64(r.current.rows))
 	r.mu.Lock()
 	r.rest = rest
@@ -122,11 +122,11 @@ func (r *reader) handOut(b tidemill.Batch) (tidemill.Batch, error) {
 }
 
 // take removes and returns the first piece in the queue, which contains the offset pos.
-func (r *reader) take(pos int64) (rows.Piece, bool) {
+func (r *reader) take(pos int64) (rows.AppendedPiece, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.queue) == 0 {
-		return rows.Piece{}, false
+		return rows.AppendedPiece{}, false
 	}
 	f := r.queue[0]
 	r.queue[0] = fetchedPiece{}
@@ -134,7 +134,7 @@ func (r *reader) take(pos int64) (rows.Piece, bool) {
 	r.bytes -= f.size
 	r.rest, r.current = f.size, messageSize{f.size, int(max(1, f.Next()-f.First))}
 	r.nrows -= int(f.Next() - max(pos, f.First))
-	return f.Piece, true
+	return f.AppendedPiece, true
 }
 
 // AppendStamps implements source.StampReader.
@@ -195,7 +195,7 @@ func (r *reader) run(ctx context.Context) {
 		case since.IsZero():
 			since = time.Now()
 		}
-		if fatal(err) || !since.IsZero() && time.Since(since) > 3*r.p.t.s.cfg.AttemptTimeout {
+		if isPermanentPullError(err) || !since.IsZero() && time.Since(since) > 3*r.p.t.s.cfg.AttemptTimeout {
 			r.mu.Lock()
 			r.err = err
 			r.mu.Unlock()
@@ -219,8 +219,8 @@ func (r *reader) run(ctx context.Context) {
 	}
 }
 
-// fatal reports whether err is permanent, so that retrying the pull cannot help.
-func fatal(err error) bool {
+// isPermanentPullError reports whether err is permanent, so that retrying the pull cannot help.
+func isPermanentPullError(err error) bool {
 	return errors.Is(err, tidemill.ErrCorrupt) || errors.Is(err, tidemill.ErrNotFound) ||
 		errors.Is(err, tidemill.ErrInvalid) || errors.Is(err, nats.ErrConnectionClosed) || errors.Is(err, tidemill.ErrDenied)
 }
@@ -263,12 +263,12 @@ func (r *reader) handleMessage(ctx context.Context, seq uint64, at time.Time, wr
 		r.nextSeq = seq
 		return err
 	}
-	r.queueRows(rows.Piece{First: f.First, Rows: rec, Appended: at, Write: write}, size)
+	r.queueRows(rows.AppendedPiece{First: f.First, Rows: rec, Appended: at, Write: write}, size)
 	return nil
 }
 
 // queueRows queues the rows of one message for the caller. They must include the next expected offset, r.expect.
-func (r *reader) queueRows(p rows.Piece, size int) {
+func (r *reader) queueRows(p rows.AppendedPiece, size int) {
 	next := p.Next()
 	r.p.recordLogEnd(r.nextSeq-1, next)
 	r.mu.Lock()
@@ -285,7 +285,7 @@ func (r *reader) queueRows(p rows.Piece, size int) {
 // continues after them.
 func (r *reader) queueLostRows(next int64, why string) {
 	r.p.t.s.cfg.Logger.Warn("rows of the stream are lost", "partition", r.p.String(), "first", r.expect, "next", next, "why", why)
-	r.queueRows(rows.Piece{First: r.expect, Lost: next - r.expect, Why: why}, 0)
+	r.queueRows(rows.AppendedPiece{First: r.expect, Lost: next - r.expect, Why: why}, 0)
 }
 
 // checkPurgedRows checks for purged rows. It returns an error if the rows that the reader expects next were purged. The server

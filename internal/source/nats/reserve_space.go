@@ -11,10 +11,10 @@ import (
 
 // This file divides the server's storage among partitions, which reserve space before they write.
 
-// firstReservation returns the number of bytes that each partition of a new topic reserves. Partitions can grow later,
+// initialReservationBytes returns the number of bytes that each partition of a new topic reserves. Partitions can grow later,
 // so together they take at most a quarter of the free space. This margin also keeps concurrently created partitions
 // from exceeding the server's limit. Beyond that limit, the server refuses even to reduce a reservation.
-func (s *Stream) firstReservation(ctx context.Context, partitions int64) int64 {
+func (s *Stream) initialReservationBytes(ctx context.Context, partitions int64) int64 {
 	want := min(firstReserve, maxTopicReserve/partitions)
 	share := func() int64 {
 		ctx, cancel := context.WithTimeout(ctx, s.cfg.AttemptTimeout)
@@ -26,7 +26,7 @@ func (s *Stream) firstReservation(ctx context.Context, partitions int64) int64 {
 		return min(want, (info.Limits.MaxStore-int64(info.ReservedStore))/4/partitions)
 	}
 	got := share()
-	if got < want && s.reclaim(ctx) {
+	if got < want && s.reclaimReservedSpace(ctx) {
 		got = share()
 	}
 	return max(minReserve, got)
@@ -43,10 +43,10 @@ func (s *Stream) ReleaseReservedBytes(ctx context.Context, bytes int64) (bool, e
 	return s.shrinkReservations(ctx, parts, max(0, 1-float64(bytes)/float64(max(1, unused))))
 }
 
-// reclaim is called when a partition cannot get enough space. If most of the reserved space is unused, it releases half
+// reclaimReservedSpace is called when a partition cannot get enough space. If most of the reserved space is unused, it releases half
 // of the unused space. It reports whether the caller should retry. The node's periodic disk check is not enough: topics
 // can be created between two checks, and an external server is not checked at all.
-func (s *Stream) reclaim(ctx context.Context) bool {
+func (s *Stream) reclaimReservedSpace(ctx context.Context) bool {
 	if s.cfg.MaxPartitionBytes != 0 {
 		return false
 	}
@@ -84,13 +84,13 @@ func (s *Stream) shrinkReservations(ctx context.Context, parts []diskspace.Part,
 			continue
 		}
 		if err != nil {
-			return some, wrap(err, "reduce the reserved space of topic %q", at.Topic)
+			return some, wrapError(err, "reduce the reserved space of topic %q", at.Topic)
 		}
 		cfg := st.CachedInfo().Config
 		// A concurrent append that hits the lower limit grows the reservation again.
 		cfg.MaxBytes = int64(st.CachedInfo().State.Bytes) + max(minReserve, int64(keep*float64(unused)))
 		if _, err := s.js.UpdateStream(ctx, cfg); err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
-			return some, wrap(err, "reduce the reserved space of topic %q", at.Topic)
+			return some, wrapError(err, "reduce the reserved space of topic %q", at.Topic)
 		}
 		some = true
 	}

@@ -7,9 +7,9 @@ import (
 
 func TestSlotRemembersTheWindow(t *testing.T) {
 	const step, n = 1000, 3 * requestWindow / 1000
-	var s requestSlot
+	var s requestKeyIndex
 	for i := range n {
-		k := lastKey{number: int64(i), seq: uint64(1 + i*step)}
+		k := lastKeyedAppend{number: int64(i), seq: uint64(1 + i*step)}
 		s.add(fmt.Sprint(i), k)
 		s.add(fmt.Sprint(i), k) // a second reader indexes the same message again
 	}

@@ -29,7 +29,7 @@ func TestStampsWithoutAWrite(t *testing.T) {
 	for i := range int32(n) {
 		w.Index = append(w.Index, 3*i+i%2)
 	}
-	if _, err := source.AppendWrite(ctx, top, 0, ids(make([]int64, n)...), "", w); err != nil {
+	if _, err := source.AppendWithWriteHeader(ctx, top, 0, ids(make([]int64, n)...), "", w); err != nil {
 		t.Fatal(err)
 	}
 	m, err := st.GetMsg(ctx, 1)
@@ -51,7 +51,7 @@ func TestBringKeepsWrites(t *testing.T) {
 	from := stream(t, connect(t, start(t, broker.Config{})), nats.Config{})
 	to := stream(t, connect(t, start(t, broker.Config{})), nats.Config{})
 	w := source.Write{Time: 1, Of: 9, Index: []int32{0, 3, 8}}
-	if _, err := source.AppendWrite(ctx, make1(t, from), 0, ids(1, 2, 3), "", w); err != nil {
+	if _, err := source.AppendWithWriteHeader(ctx, make1(t, from), 0, ids(1, 2, 3), "", w); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := from.CopyMissingRows(ctx, to); err != nil {

@@ -33,7 +33,7 @@ func (s *Stream) PartitionUsage(ctx context.Context) ([]diskspace.Part, error) {
 			Topic: topic, Partition: p, Bytes: int64(st.Bytes), Reserved: max(info.Config.MaxBytes, int64(st.Bytes)), Oldest: st.FirstTime, Newest: st.LastTime,
 		})
 	}
-	return out, wrap(list.Err(), "list the partitions")
+	return out, wrapError(list.Err(), "list the partitions")
 }
 
 // Use lists the partitions of the topics that take at least the given number of bytes, with the jobs that need their
@@ -57,7 +57,7 @@ func (s *Stream) Use(ctx context.Context, least int64) ([]diskspace.Part, error)
 			continue
 		}
 		g.Go(func() error {
-			err := s.fillClaims(gctx, name, of)
+			err := s.fillRetentionClaims(gctx, name, of)
 			if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, jetstream.ErrKeyNotFound) {
 				return nil // the topic is being deleted
 			}
@@ -76,8 +76,8 @@ func (s *Stream) Use(ctx context.Context, least int64) ([]diskspace.Part, error)
 	return out, nil
 }
 
-// fillClaims sets the retention claims and the offset range of each of a topic's partitions.
-func (s *Stream) fillClaims(ctx context.Context, name string, parts []*diskspace.Part) error {
+// fillRetentionClaims sets the retention claims and the offset range of each of a topic's partitions.
+func (s *Stream) fillRetentionClaims(ctx context.Context, name string, parts []*diskspace.Part) error {
 	r, _, err := s.loadTopicRecord(ctx, name)
 	if err != nil {
 		return err
@@ -91,9 +91,9 @@ func (s *Stream) fillClaims(ctx context.Context, name string, parts []*diskspace
 		if p.Partition < len(r.Floor) {
 			p.First = r.Floor[p.Partition]
 		}
-		data, _, err := s.bucketValue(ctx, endKey(name, r.Identity, p.Partition))
+		data, _, err := s.bucketValue(ctx, logEndKey(name, r.Identity, p.Partition))
 		if err != nil && !errors.Is(err, jetstream.ErrKeyNotFound) {
-			return wrap(err, "read where partition %d of topic %q ends", p.Partition, name)
+			return wrapError(err, "read where partition %d of topic %q ends", p.Partition, name)
 		}
 		var e logEnd
 		if err == nil && json.Unmarshal(data, &e) == nil {
@@ -113,7 +113,7 @@ type retentionHolders struct {
 
 func (s *Stream) readRetentionHolders(ctx context.Context, name, identity string) (retentionHolders, error) {
 	r := retentionHolders{holders: map[string]tidemill.Cut{}}
-	all, err := s.bucketEntries(ctx, holderKeys(name, identity))
+	all, err := s.bucketEntries(ctx, retentionHolderPattern(name, identity))
 	if err != nil {
 		return r, err
 	}
@@ -154,8 +154,8 @@ func (r retentionHolders) retentionClaims(p int) diskspace.RetentionClaims {
 	return c
 }
 
-// fullDiagnosis explains why a stream is full.
-type fullDiagnosis struct {
+// outOfSpaceDiagnosis explains why a stream is full.
+type outOfSpaceDiagnosis struct {
 	at      time.Time // time of the diagnosis
 	canFree bool      // whether deletable rows exist that have not been deleted yet
 	reason  string    // message that names the largest topic and a remedy; "" if unknown
@@ -166,9 +166,9 @@ const (
 	diagnosisTimeout = 2 * time.Second // how long a refused append waits for a diagnosis
 )
 
-// diagnoseFull determines why the stream is full. The diagnosis is empty if that fails, for example for lack of
+// diagnoseOutOfSpace determines why the stream is full. The diagnosis is empty if that fails, for example for lack of
 // permissions.
-func (s *Stream) diagnoseFull(ctx context.Context) fullDiagnosis {
+func (s *Stream) diagnoseOutOfSpace(ctx context.Context) outOfSpaceDiagnosis {
 	s.mu.Lock()
 	known := s.diagnosis
 	s.mu.Unlock()
@@ -177,7 +177,7 @@ func (s *Stream) diagnoseFull(ctx context.Context) fullDiagnosis {
 	}
 	ctx, cancel := context.WithTimeout(ctx, diagnosisTimeout)
 	defer cancel()
-	now := fullDiagnosis{}
+	now := outOfSpaceDiagnosis{}
 	if parts, err := s.Use(ctx, 0); err == nil {
 		free := int64(0)
 		for _, p := range parts {
@@ -185,7 +185,7 @@ func (s *Stream) diagnoseFull(ctx context.Context) fullDiagnosis {
 		}
 		now.canFree = free > maxMessageBytes
 		if all := diskspace.UsageByTopic(parts); len(all) > 0 && all[0].Stay > 0 {
-			now.reason = fmt.Sprintf("most space is taken by topic %s, which keeps %.1f MiB because %s: %s", all[0].Topic, float64(all[0].Stay)/(1<<20), all[0].Why(), all[0].Remedy())
+			now.reason = fmt.Sprintf("most space is taken by topic %s, which keeps %.1f MiB because %s: %s", all[0].Topic, float64(all[0].Stay)/(1<<20), all[0].Why(), all[0].AdviceToFreeSpace())
 		}
 	}
 	now.at = time.Now()
@@ -195,9 +195,9 @@ func (s *Stream) diagnoseFull(ctx context.Context) fullDiagnosis {
 	return now
 }
 
-// clearDiagnosis discards the cached diagnosis, because the stream may next be full for a different reason.
-func (s *Stream) clearDiagnosis() {
+// clearOutOfSpaceDiagnosis discards the cached diagnosis, because the stream may next be full for a different reason.
+func (s *Stream) clearOutOfSpaceDiagnosis() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.diagnosis = fullDiagnosis{}
+	s.diagnosis = outOfSpaceDiagnosis{}
 }

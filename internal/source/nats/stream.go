@@ -37,11 +37,11 @@ type Stream struct {
 	reclaims singleflight.Group // lets partitions that run out of space at the same time share one attempt to reclaim unused reservations
 
 	mu        sync.Mutex
-	kv        jetstream.KeyValue // guarded by mu; the topics bucket, or nil until it is first used
-	replicas  int                // guarded by mu; number of replicas for new partitions, valid once kv is set
-	topics    map[string]*topic  // guarded by mu; open topic handles, shared so that appends to a partition are serialized
-	closed    bool               // guarded by mu; whether the stream has been closed
-	diagnosis fullDiagnosis      // guarded by mu; cached result of diagnoseFull
+	kv        jetstream.KeyValue  // guarded by mu; the topics bucket, or nil until it is first used
+	replicas  int                 // guarded by mu; number of replicas for new partitions, valid once kv is set
+	topics    map[string]*topic   // guarded by mu; open topic handles, shared so that appends to a partition are serialized
+	closed    bool                // guarded by mu; whether the stream has been closed
+	diagnosis outOfSpaceDiagnosis // guarded by mu; cached result of diagnoseOutOfSpace
 }
 
 var (
@@ -56,7 +56,7 @@ func New(nc *nats.Conn, cfg Config) (*Stream, error) {
 	}
 	js, err := jetstream.New(nc, jetstream.WithDefaultTimeout(cfg.AttemptTimeout))
 	if err != nil {
-		return nil, wrap(err, "use JetStream")
+		return nil, wrapError(err, "use JetStream")
 	}
 	return &Stream{cfg: cfg, nc: nc, js: js, closing: make(chan struct{}), loads: make(logReadSemaphore, maxLoads), topics: make(map[string]*topic)}, nil
 }
@@ -72,7 +72,7 @@ func (s *Stream) checkOpen() error {
 
 // Create implements source.Stream.
 func (s *Stream) Create(ctx context.Context, name string, partitions int, schema *arrow.Schema) (source.Topic, error) {
-	if err := errors.Join(source.CheckName("topic", name), source.CheckPartitions(name, partitions), s.checkOpen()); err != nil {
+	if err := errors.Join(source.CheckName("topic", name), source.CheckPartitionCount(name, partitions), s.checkOpen()); err != nil {
 		return nil, err
 	}
 	if schema != nil {
@@ -86,9 +86,9 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 		switch {
 		case errors.Is(err, jetstream.ErrKeyNotFound):
 			if schema == nil {
-				return nil, s.notFound(ctx, name)
+				return nil, s.topicNotFoundError(ctx, name)
 			}
-			edit, err := newSchemaEdit(schema)
+			edit, err := newSchemaVersion(schema)
 			if err != nil {
 				return nil, err
 			}
@@ -96,7 +96,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 				Identity:   strconv.FormatUint(s.cfg.Rand()|1<<63, 36)[:8],
 				Partitions: max(1, partitions),
 				State:      stateMaking,
-				Schemas:    []schemaEdit{edit},
+				Schemas:    []schemaVersion{edit},
 			}
 			if rev, err = s.storeTopicRecord(ctx, name, r, 0); errors.Is(err, tidemill.ErrConflict) {
 				continue
@@ -111,7 +111,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 			}
 			continue
 		}
-		if err := source.CheckExisting(name, r.Partitions, partitions); err != nil {
+		if err := source.CheckSamePartitionCount(name, r.Partitions, partitions); err != nil {
 			return nil, err
 		}
 		if schema != nil {
@@ -137,7 +137,7 @@ func (s *Stream) finishTopicCreation(ctx context.Context, name string, r topicRe
 	if r.State == stateReady {
 		return r, nil
 	}
-	reserve := s.firstReservation(ctx, int64(max(1, r.Partitions)))
+	reserve := s.initialReservationBytes(ctx, int64(max(1, r.Partitions)))
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxParallelRequests)
 	for p := range r.Partitions {
@@ -152,7 +152,7 @@ func (s *Stream) finishTopicCreation(ctx context.Context, name string, r topicRe
 }
 
 func (s *Stream) makePartition(ctx context.Context, name, identity string, p int, reserve int64) error {
-	replicas, err := s.Replicas(ctx)
+	replicas, err := s.ReplicationFactor(ctx)
 	if err != nil {
 		return err
 	}
@@ -176,17 +176,17 @@ func (s *Stream) makePartition(ctx context.Context, name, identity string, p int
 	}
 	err = s.createStream(ctx, cfg)
 	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
-		return s.adopt(ctx, name, identity, p)
+		return s.adoptExistingPartition(ctx, name, identity, p)
 	}
-	return wrap(err, "make partition %d of topic %q", p, name)
+	return wrapError(err, "make partition %d of topic %q", p, name)
 }
 
-// adopt accepts an existing partition if it belongs to the same topic. It may have been created before a crash, or
+// adoptExistingPartition accepts an existing partition if it belongs to the same topic. It may have been created before a crash, or
 // concurrently by another process.
-func (s *Stream) adopt(ctx context.Context, name, identity string, p int) error {
+func (s *Stream) adoptExistingPartition(ctx context.Context, name, identity string, p int) error {
 	st, err := s.openJetStream(ctx, streamName(name, p))
 	if err != nil {
-		return wrap(err, "open partition %d of topic %q", p, name)
+		return wrapError(err, "open partition %d of topic %q", p, name)
 	}
 	if got := st.CachedInfo().Config.Metadata[metaIdentity]; got != identity {
 		return fmt.Errorf("partition %d of an earlier topic %q still exists, but that topic's record is missing: delete the topic to drop its rows, then create it again: %w",
@@ -204,7 +204,7 @@ func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
 		r, rev, err := s.loadTopicRecord(ctx, name)
 		switch {
 		case errors.Is(err, jetstream.ErrKeyNotFound), err == nil && r.State == stateDeleting:
-			return nil, s.notFound(ctx, name)
+			return nil, s.topicNotFoundError(ctx, name)
 		case err != nil:
 			return nil, err
 		}
@@ -235,7 +235,7 @@ func (s *Stream) sharedHandle(ctx context.Context, name string, r topicRecord) (
 	return t, t.openNewPartitions(ctx, r)
 }
 
-func (s *Stream) notFound(ctx context.Context, name string) error {
+func (s *Stream) topicNotFoundError(ctx context.Context, name string) error {
 	names, err := s.Topics(ctx)
 	if err != nil {
 		return err
@@ -274,10 +274,10 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 			if began { // the record was deleted by a concurrent call, or by this call although the reply was lost
 				return nil
 			}
-			if left, err := s.eraseLeftovers(ctx, name); left || err != nil {
+			if left, err := s.deleteLeftoverPartitions(ctx, name); left || err != nil {
 				return err
 			}
-			return s.notFound(ctx, name)
+			return s.topicNotFoundError(ctx, name)
 		}
 		if err != nil {
 			return err
@@ -301,29 +301,31 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 func (s *Stream) deleteMarkedTopic(ctx context.Context, name string, r topicRecord, rev uint64) error {
 	for p := range r.Partitions {
 		if err := s.deleteJetStream(ctx, streamName(name, p)); err != nil {
-			return wrap(err, "delete partition %d of topic %q", p, name)
+			return wrapError(err, "delete partition %d of topic %q", p, name)
 		}
 	}
 	kv, err := s.ensureBucket(ctx)
 	if err != nil {
 		return err
 	}
-	for _, pattern := range []string{holderKeys(name, r.Identity), lastKeyKeys(name, r.Identity), endKeys(name, r.Identity), doneKey(name, r.Identity), keepKey(name, r.Identity)} {
+	for _, pattern := range []string{retentionHolderPattern(name, r.Identity), lastAppendEntryPattern(name, r.Identity), logEndPattern(name, r.Identity), formerHoldersKey(name, r.Identity), retentionPolicyKey(name, r.Identity)} {
 		all, err := s.bucketEntries(ctx, pattern)
 		if err != nil {
 			return err
 		}
 		for key := range all {
 			if err := s.retryBriefly(ctx, func(ctx context.Context) error { return kv.Purge(ctx, key) }); err != nil {
-				return wrap(err, "delete the bucket entries of topic %q", name)
+				return wrapError(err, "delete the bucket entries of topic %q", name)
 			}
 		}
 	}
-	if err := s.retryBriefly(ctx, func(ctx context.Context) error { return kv.Delete(ctx, topicKey(name), jetstream.LastRevision(rev)) }); err != nil {
+	if err := s.retryBriefly(ctx, func(ctx context.Context) error {
+		return kv.Delete(ctx, topicRecordKey(name), jetstream.LastRevision(rev))
+	}); err != nil {
 		if isConflict(err) {
 			return fmt.Errorf("delete topic %q: %w", name, tidemill.ErrConflict)
 		}
-		return wrap(err, "delete the record of topic %q", name)
+		return wrapError(err, "delete the record of topic %q", name)
 	}
 	s.mu.Lock()
 	delete(s.topics, name)
@@ -331,20 +333,20 @@ func (s *Stream) deleteMarkedTopic(ctx context.Context, name string, r topicReco
 	return nil
 }
 
-func (s *Stream) eraseLeftovers(ctx context.Context, name string) (found bool, err error) {
+func (s *Stream) deleteLeftoverPartitions(ctx context.Context, name string) (found bool, err error) {
 	for p := 0; ; p++ {
 		st, err := s.openJetStream(ctx, streamName(name, p))
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			return found, nil
 		}
 		if err != nil {
-			return found, wrap(err, "look for partitions of topic %q", name)
+			return found, wrapError(err, "look for partitions of topic %q", name)
 		}
 		if st.CachedInfo().Config.Metadata[metaTopic] != name {
 			return found, nil
 		}
 		if err := s.deleteJetStream(ctx, streamName(name, p)); err != nil {
-			return found, wrap(err, "delete partition %d of topic %q", p, name)
+			return found, wrapError(err, "delete partition %d of topic %q", p, name)
 		}
 		found = true
 	}

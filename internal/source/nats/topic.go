@@ -45,7 +45,7 @@ func (t *topic) updateSchemas(byPrint map[uint64]*arrow.Schema, current *arrow.S
 	}
 	// Keep the existing schema pointers, because readers and appenders compare schemas by pointer.
 	maps.Copy(byPrint, t.schemas)
-	t.schemas, t.current, t.print = byPrint, current, rows.Fingerprint(current)
+	t.schemas, t.current, t.print = byPrint, current, rows.SchemaFingerprint(current)
 	t.fitter = rows.NewSchemaConverter(current, t.s.cfg.Mem)
 }
 
@@ -102,7 +102,7 @@ func (t *topic) openNewPartitions(ctx context.Context, r topicRecord) error {
 	g.SetLimit(maxParallelRequests)
 	for i := range parts {
 		g.Go(func() (err error) {
-			parts[i], err = t.open(gctx, len(known)+i)
+			parts[i], err = t.openPartitionStream(gctx, len(known)+i)
 			return err
 		})
 	}
@@ -119,14 +119,14 @@ func (t *topic) openNewPartitions(ctx context.Context, r topicRecord) error {
 	return nil
 }
 
-// open opens the JetStream stream of partition p and checks that it belongs to this topic.
-func (t *topic) open(ctx context.Context, p int) (*partition, error) {
+// openPartitionStream opens the JetStream stream of partition p and checks that it belongs to this topic.
+func (t *topic) openPartitionStream(ctx context.Context, p int) (*partition, error) {
 	st, err := t.s.openJetStream(ctx, streamName(t.name, p))
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil, fmt.Errorf("partition %d of topic %q is missing from the server; if its store was damaged, look for files that were moved aside: %w", p, t.name, tidemill.ErrCorrupt)
 	}
 	if err != nil {
-		return nil, wrap(err, "open partition %d of topic %q", p, t.name)
+		return nil, wrapError(err, "open partition %d of topic %q", p, t.name)
 	}
 	if got := st.CachedInfo().Config.Metadata[metaIdentity]; got != t.identity {
 		return nil, fmt.Errorf("partition %d of topic %q belongs to another topic of that name: %w", p, t.name, tidemill.ErrCorrupt)
@@ -146,7 +146,7 @@ func (t *topic) Grow(ctx context.Context, partitions int) error {
 		if err != nil {
 			return err
 		}
-		if err := source.CheckGrow(t.name, r.Partitions, partitions); err != nil {
+		if err := source.CheckPartitionGrowth(t.name, r.Partitions, partitions); err != nil {
 			return err
 		}
 		if partitions > r.Partitions {
@@ -259,7 +259,7 @@ func (t *topic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 		if err != nil {
 			return fmt.Errorf("topic %q: %w", t.name, err)
 		}
-		next, err := rows.Evolve(current, schema)
+		next, err := rows.EvolveSchema(current, schema)
 		if err != nil {
 			return fmt.Errorf("topic %q: %w", t.name, err)
 		}
@@ -267,7 +267,7 @@ func (t *topic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 			t.updateSchemas(byPrint, current)
 			return nil
 		}
-		edit, err := newSchemaEdit(next)
+		edit, err := newSchemaVersion(next)
 		if err != nil {
 			return err
 		}
@@ -277,7 +277,7 @@ func (t *topic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 		} else if err != nil {
 			return err
 		}
-		byPrint[rows.Fingerprint(next)] = next
+		byPrint[rows.SchemaFingerprint(next)] = next
 		t.updateSchemas(byPrint, next)
 		return nil
 	}
@@ -285,7 +285,7 @@ func (t *topic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 
 func (t *topic) partition(p int) (*partition, error) {
 	parts := t.partitions()
-	if err := errors.Join(t.s.checkOpen(), source.CheckPartition(t.name, p, len(parts))); err != nil {
+	if err := errors.Join(t.s.checkOpen(), source.CheckPartitionIndex(t.name, p, len(parts))); err != nil {
 		return nil, err
 	}
 	return parts[p], nil
@@ -297,11 +297,11 @@ func (t *topic) LastKey(ctx context.Context, p int, prefix string) (string, erro
 	if err != nil {
 		return "", err
 	}
-	k, err := part.readLastKey(ctx, prefix)
+	k, err := part.readLastAppendKey(ctx, prefix)
 	if err != nil || k.number < 0 {
 		return "", err
 	}
-	return source.FormatKey(prefix, k.number), nil
+	return source.FormatAppendKey(prefix, k.number), nil
 }
 
 // OffsetAt implements source.Topic.
@@ -317,7 +317,7 @@ func (t *topic) OffsetAt(ctx context.Context, p int, at time.Time) (int64, error
 	// Binary-search for the first message stored at or after the time. Append times increase with sequences.
 	best := b.next
 	for lo, hi := b.firstSeq, b.lastSeq; lo <= hi; {
-		m, err := part.nextValid(ctx, lo+(hi-lo)/2)
+		m, err := part.nextValidFrame(ctx, lo+(hi-lo)/2)
 		if errors.Is(err, errNone) {
 			hi = lo + (hi-lo)/2 - 1
 			continue

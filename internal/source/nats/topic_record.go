@@ -16,18 +16,18 @@ import (
 
 // topicRecord is a topic's entry in the bucket. It is only changed by compare-and-set.
 type topicRecord struct {
-	Identity   string       `json:"identity"`
-	Partitions int          `json:"partitions"`
-	Former     []int        `json:"former,omitempty"` // earlier partition counts of the topic, oldest first
-	State      string       `json:"state"`
-	Schemas    []schemaEdit `json:"schemas"` // all schema versions, oldest first; the last one is current
+	Identity   string          `json:"identity"`
+	Partitions int             `json:"partitions"`
+	Former     []int           `json:"former,omitempty"` // earlier partition counts of the topic, oldest first
+	State      string          `json:"state"`
+	Schemas    []schemaVersion `json:"schemas"` // all schema versions, oldest first; the last one is current
 	// Floor is the lowest offset in each partition that may still be stored. It is raised before rows are purged, so
 	// that a holder that registers concurrently detects the purge.
 	Floor tidemill.Cut `json:"floor,omitempty"`
 }
 
-type schemaEdit struct {
-	Fingerprint string `json:"fingerprint"` // the schema's rows.Fingerprint, in hexadecimal
+type schemaVersion struct {
+	Fingerprint string `json:"fingerprint"` // the schema's rows.SchemaFingerprint, in hexadecimal
 	Schema      []byte `json:"schema"`      // an Arrow IPC schema message
 }
 
@@ -40,9 +40,9 @@ const (
 	stateDeleting = "deleting"
 )
 
-func newSchemaEdit(s *arrow.Schema) (schemaEdit, error) {
+func newSchemaVersion(s *arrow.Schema) (schemaVersion, error) {
 	b, err := rows.EncodeSchema(s)
-	return schemaEdit{Fingerprint: fmt.Sprintf("%016x", rows.Fingerprint(s)), Schema: b}, err
+	return schemaVersion{Fingerprint: fmt.Sprintf("%016x", rows.SchemaFingerprint(s)), Schema: b}, err
 }
 
 // schemas decodes all schema versions. It returns them by fingerprint, and also returns the current one.
@@ -54,7 +54,7 @@ func (r topicRecord) schemas() (byPrint map[uint64]*arrow.Schema, current *arrow
 			return nil, nil, err
 		}
 		fp, err := strconv.ParseUint(e.Fingerprint, 16, 64)
-		if err != nil || fp != rows.Fingerprint(s) {
+		if err != nil || fp != rows.SchemaFingerprint(s) {
 			return nil, nil, fmt.Errorf("schema %q does not match its fingerprint: %w", e.Fingerprint, tidemill.ErrCorrupt)
 		}
 		byPrint[fp], current = s, s
@@ -70,9 +70,9 @@ func (s *Stream) loadTopicRecord(ctx context.Context, topic string) (topicRecord
 	if _, err := s.ensureBucket(ctx); err != nil {
 		return topicRecord{}, 0, err
 	}
-	b, rev, err := s.bucketValue(ctx, topicKey(topic))
+	b, rev, err := s.bucketValue(ctx, topicRecordKey(topic))
 	if err != nil {
-		return topicRecord{}, 0, wrap(err, "read the record of topic %q", topic)
+		return topicRecord{}, 0, wrapError(err, "read the record of topic %q", topic)
 	}
 	var r topicRecord
 	if err := json.Unmarshal(b, &r); err != nil || r.Partitions < 1 || r.Identity == "" {
@@ -96,9 +96,9 @@ func (s *Stream) storeTopicRecord(ctx context.Context, topic string, r topicReco
 	// If a write succeeds but its reply is lost, the retry fails with a conflict. The caller then reloads the record.
 	err = s.retryBriefly(ctx, func(ctx context.Context) error {
 		if rev == 0 {
-			next, err = kv.Create(ctx, topicKey(topic), b)
+			next, err = kv.Create(ctx, topicRecordKey(topic), b)
 		} else {
-			next, err = kv.Update(ctx, topicKey(topic), b, rev)
+			next, err = kv.Update(ctx, topicRecordKey(topic), b, rev)
 		}
 		return err
 	})
@@ -108,5 +108,5 @@ func (s *Stream) storeTopicRecord(ctx context.Context, topic string, r topicReco
 	case errors.Is(err, jetstream.ErrKeyExists), errors.Is(err, jetstream.ErrKeyRevisionMismatch), isConflict(err):
 		return 0, fmt.Errorf("write the record of topic %q: %w", topic, tidemill.ErrConflict)
 	}
-	return 0, wrap(err, "write the record of topic %q", topic)
+	return 0, wrapError(err, "write the record of topic %q", topic)
 }

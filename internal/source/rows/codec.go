@@ -225,10 +225,10 @@ func DecodeSchema(b []byte) (*arrow.Schema, error) {
 // limits of NATS and Kafka. A row cannot span appends, so this also limits the size of a row.
 const MaxAppend = 900 << 10
 
-// AppendWithin is like AppendEncoded, for one append of at most limit bytes. Rows that take more, or that
+// AppendEncodedWithLimit is like AppendEncoded, for one append of at most limit bytes. Rows that take more, or that
 // have text which is not UTF-8, are refused with tidemill.ErrInvalid.
-func AppendWithin(dst []byte, limit int, rec arrow.RecordBatch, mem memory.Allocator) ([]byte, error) {
-	if err := CheckText(rec); err != nil {
+func AppendEncodedWithLimit(dst []byte, limit int, rec arrow.RecordBatch, mem memory.Allocator) ([]byte, error) {
+	if err := CheckUTF8(rec); err != nil {
 		return nil, err
 	}
 	tooLarge := func(size int) error {

@@ -19,7 +19,7 @@ func EmptyAsNull(a arrow.Array) arrow.Array {
 		nulls  = a.NullN()
 		offset = a.Data().Offset()
 	)
-	isEmpty := emptyTest(a)
+	isEmpty := emptyTextPredicate(a)
 	for i := 0; isEmpty != nil && i < a.Len(); i++ {
 		if a.IsNull(i) || !isEmpty(i) {
 			continue
@@ -45,16 +45,16 @@ func EmptyAsNull(a arrow.Array) arrow.Array {
 	return array.MakeFromData(data)
 }
 
-// emptyTest returns a function that reports whether a non-null value of a is an empty text. It returns nil if a holds
+// emptyTextPredicate returns a function that reports whether a non-null value of a is an empty text. It returns nil if a holds
 // no texts.
-func emptyTest(a arrow.Array) func(i int) bool {
+func emptyTextPredicate(a arrow.Array) func(i int) bool {
 	switch a := a.(type) {
 	case interface{ Value(i int) string }:
 		return func(i int) bool { return a.Value(i) == "" }
 	case interface{ Value(i int) []byte }:
 		return func(i int) bool { return len(a.Value(i)) == 0 }
 	case *array.Dictionary:
-		if word := emptyTest(a.Dictionary()); word != nil {
+		if word := emptyTextPredicate(a.Dictionary()); word != nil {
 			return func(i int) bool { return word(a.GetValueIndex(i)) }
 		}
 	}

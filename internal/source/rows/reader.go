@@ -164,13 +164,13 @@ func (m *messageReader) readMetadataLength() (int64, error) {
 		n = binary.LittleEndian.Uint32(b[:])
 	}
 	if n == 0 {
-		return 0, m.atEnd()
+		return 0, m.checkEndOfStream()
 	}
 	return int64(n), nil
 }
 
-// atEnd returns io.EOF after the last message. For a file, it first checks that the file ends with the magic.
-func (m *messageReader) atEnd() error {
+// checkEndOfStream returns io.EOF after the last message. For a file, it first checks that the file ends with the magic.
+func (m *messageReader) checkEndOfStream() error {
 	if !m.file {
 		return io.EOF
 	}

@@ -204,7 +204,7 @@ func TestSchemaRoundTrip(t *testing.T) {
 		if err != nil {
 			rt.Fatal(err)
 		}
-		if !Same(s, got) || Fingerprint(s) != Fingerprint(got) {
+		if !Same(s, got) || SchemaFingerprint(s) != SchemaFingerprint(got) {
 			rt.Fatalf("wrote %v, read %v", s, got)
 		}
 		if _, err := DecodeSchema(b[:rapid.IntRange(0, len(b)-1).Draw(rt, "cut")]); !errors.Is(err, tidemill.ErrCorrupt) {
@@ -224,7 +224,7 @@ func TestFingerprintTells(t *testing.T) {
 		f("a", &arrow.TimestampType{Unit: arrow.Second}, true), f("a", &arrow.TimestampType{Unit: arrow.Second, TimeZone: "UTC"}, true),
 		f("a\" int64 true\n\"b", arrow.PrimitiveTypes.Int64, true),
 	} {
-		fp := Fingerprint(s)
+		fp := SchemaFingerprint(s)
 		if other, ok := seen[fp]; ok {
 			t.Errorf("%v and %v have the same fingerprint", s, other)
 		}
@@ -251,7 +251,7 @@ func TestEvolve(t *testing.T) {
 		{[]arrow.Field{a, b, b}, false, 0},
 		{[]arrow.Field{a, {Name: "b", Type: arrow.PrimitiveTypes.Int64, Nullable: true}}, false, 0},
 	} {
-		got, err := Evolve(ab, arrow.NewSchema(x.want, nil))
+		got, err := EvolveSchema(ab, arrow.NewSchema(x.want, nil))
 		if (err == nil) != x.ok || err == nil && got.NumFields() != x.n || err != nil && !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("%v: %v %v", x.want, got, err)
 		}

@@ -84,8 +84,8 @@ func firstUnsupportedType(t arrow.DataType, depth int) arrow.DataType {
 	return t
 }
 
-// Fingerprint returns a hash of the columns' names, types and nullability, in column order. It is never 0.
-func Fingerprint(schema *arrow.Schema) uint64 {
+// SchemaFingerprint returns a hash of the columns' names, types and nullability, in column order. It is never 0.
+func SchemaFingerprint(schema *arrow.Schema) uint64 {
 	h := xxh3.New()
 	for _, f := range schema.Fields() {
 		fmt.Fprintf(h, "%q %s %v\n", f.Name, f.Type, f.Nullable)
@@ -117,10 +117,10 @@ func CheckCompatible(topic, schema *arrow.Schema) error {
 	return err
 }
 
-// Evolve returns a topic's schema after columns were added or widened. want must begin with the topic's columns, each
+// EvolveSchema returns a topic's schema after columns were added or widened. want must begin with the topic's columns, each
 // with the same or a wider type, and any further columns must be nullable. If want is a prefix of topic, because
 // another client has already added columns, the result is topic.
-func Evolve(topic, want *arrow.Schema) (*arrow.Schema, error) {
+func EvolveSchema(topic, want *arrow.Schema) (*arrow.Schema, error) {
 	want, err := Check(want)
 	if err != nil {
 		return nil, err

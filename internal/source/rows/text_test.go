@@ -24,7 +24,7 @@ func TestFirstBadText(t *testing.T) {
 		part := array.NewSlice(all, int64(from), int64(to))
 		defer part.Release()
 		want := slices.IndexFunc(values[from:to], func(s string) bool { return !utf8.ValidString(s) })
-		if got := firstBadText(part); got != want {
+		if got := firstInvalidUTF8(part); got != want {
 			t.Fatalf("first bad value is %d, want %d", got, want)
 		}
 	})

@@ -59,14 +59,14 @@ func TypeName(t arrow.DataType) string {
 	return t.String()
 }
 
-// RecordTypeNames lists the names that RecordTypeOf accepts.
-func RecordTypeNames() []string {
+// KafkaColumnTypeNames lists the names that KafkaColumnTypeOf accepts.
+func KafkaColumnTypeNames() []string {
 	return append(TypeNames(), "bytes", "int64_list", "float64_list", "text_list")
 }
 
-// RecordTypeOf returns the Arrow type for the type name of a column of Kafka records, or nil if the name is unknown. It
+// KafkaColumnTypeOf returns the Arrow type for the type name of a column of Kafka records, or nil if the name is unknown. It
 // accepts bytes and lists in addition to the names that TypeOf accepts.
-func RecordTypeOf(name string) arrow.DataType {
+func KafkaColumnTypeOf(name string) arrow.DataType {
 	switch name {
 	case "bytes":
 		return arrow.BinaryTypes.Binary

@@ -112,19 +112,19 @@ func checkOffsetsAscending[T int32 | int64](offsets []T) error {
 	return nil
 }
 
-// CheckText returns tidemill.ErrInvalid if rec contains text that is not UTF-8. The error names the column and row of
+// CheckUTF8 returns tidemill.ErrInvalid if rec contains text that is not UTF-8. The error names the column and row of
 // the first such value. Drivers call it before they store rows.
-func CheckText(rec arrow.RecordBatch) error {
+func CheckUTF8(rec arrow.RecordBatch) error {
 	for i, c := range rec.Columns() {
-		if row := firstBadText(c); row >= 0 {
+		if row := firstInvalidUTF8(c); row >= 0 {
 			return tidemill.Invalid("column %q, row %d of %d: the text is not UTF-8", "convert it, or make the column binary", rec.ColumnName(i), row+1, rec.NumRows())
 		}
 	}
 	return nil
 }
 
-// firstBadText returns the index of the first value in a that contains invalid UTF-8, or -1.
-func firstBadText(a arrow.Array) int {
+// firstInvalidUTF8 returns the index of the first value in a that contains invalid UTF-8, or -1.
+func firstInvalidUTF8(a arrow.Array) int {
 	text := func(n int, at func(int) string) int {
 		for i := range n {
 			if a.IsValid(i) && !utf8.ValidString(at(i)) {
@@ -142,25 +142,25 @@ func firstBadText(a arrow.Array) int {
 	case *array.LargeString:
 		return text(a.Len(), a.Value)
 	case *array.Dictionary:
-		bad := firstBadText(a.Dictionary())
+		bad := firstInvalidUTF8(a.Dictionary())
 		for i := range a.Len() {
-			if bad >= 0 && a.IsValid(i) && badWithin(a.Dictionary(), int64(a.GetValueIndex(i)), int64(a.GetValueIndex(i))+1) {
+			if bad >= 0 && a.IsValid(i) && hasInvalidUTF8InRange(a.Dictionary(), int64(a.GetValueIndex(i)), int64(a.GetValueIndex(i))+1) {
 				return i
 			}
 		}
 	case array.ListLike:
-		if firstBadText(a.ListValues()) < 0 {
+		if firstInvalidUTF8(a.ListValues()) < 0 {
 			return -1
 		}
 		for i := range a.Len() {
 			lo, hi := a.ValueOffsets(i)
-			if a.IsValid(i) && badWithin(a.ListValues(), lo, hi) {
+			if a.IsValid(i) && hasInvalidUTF8InRange(a.ListValues(), lo, hi) {
 				return i
 			}
 		}
 	case *array.Struct:
 		for f := range a.NumField() {
-			if row := firstBadText(a.Field(f)); row >= 0 {
+			if row := firstInvalidUTF8(a.Field(f)); row >= 0 {
 				return row
 			}
 		}
@@ -179,9 +179,9 @@ func allUTF8(text []byte, offsets []int32) bool {
 	return utf8.Valid(text)
 }
 
-// badWithin reports whether values [lo, hi) of a have text that is not UTF-8.
-func badWithin(a arrow.Array, lo, hi int64) bool {
+// hasInvalidUTF8InRange reports whether values [lo, hi) of a have text that is not UTF-8.
+func hasInvalidUTF8InRange(a arrow.Array, lo, hi int64) bool {
 	part := array.NewSlice(a, lo, hi)
 	defer part.Release()
-	return firstBadText(part) >= 0
+	return firstInvalidUTF8(part) >= 0
 }

@@ -48,16 +48,16 @@ func verifySchema(meta []byte) (err error) {
 // and its buffers within the body. Compressed buffers may expand to at most maxExpanded bytes in total; 0 forbids
 // compression.
 func verifyBatch(meta []byte, body []byte, maxExpanded int64) error {
-	return verifyValues(meta, body, maxExpanded, false)
+	return verifyBatchOrDictionary(meta, body, maxExpanded, false)
 }
 
 // verifyDictionary checks the lengths stated in a dictionary batch message before the Arrow reader sees it. The limits
 // are those of verifyBatch.
 func verifyDictionary(meta []byte, body []byte, maxExpanded int64) error {
-	return verifyValues(meta, body, maxExpanded, true)
+	return verifyBatchOrDictionary(meta, body, maxExpanded, true)
 }
 
-func verifyValues(meta []byte, body []byte, maxExpanded int64, dictionary bool) (err error) {
+func verifyBatchOrDictionary(meta []byte, body []byte, maxExpanded int64, dictionary bool) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("malformed metadata: %v", p)

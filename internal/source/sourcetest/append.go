@@ -58,7 +58,7 @@ func testCreate(e *env) {
 	}
 }
 
-func testRefusals(e *env) {
+func testInvalidArguments(e *env) {
 	for _, name := range []string{"", ".", "..", "a/b", "a b", "ü", "a*", "a>", strings.Repeat("x", 250)} {
 		_, err := e.s.Create(e.ctx, name, 1, baseSchema)
 		e.assertErrorIs(err, tidemill.ErrInvalid)
@@ -218,7 +218,7 @@ func testConcurrent(e *env) {
 	}
 }
 
-func testKeys(e *env) {
+func testIdempotencyKeys(e *env) {
 	t := e.topic("t", 2)
 	last, err := t.LastKey(e.ctx, 0, "job/1")
 	e.must(err)
@@ -261,9 +261,9 @@ func testKeys(e *env) {
 	}
 }
 
-// testKeysProperty appends new and repeated keys at random, and checks that only the first append of each key is
+// testRandomIdempotencyKeys appends new and repeated keys at random, and checks that only the first append of each key is
 // stored.
-func testKeysProperty(e *env) {
+func testRandomIdempotencyKeys(e *env) {
 	n := 0
 	rapid.Check(e.T, func(rt *rapid.T) {
 		n++
@@ -285,7 +285,7 @@ func testKeysProperty(e *env) {
 				continue
 			}
 			next[prefix] += int64(rapid.IntRange(1, 5).Draw(rt, "gap"))
-			c := call{key: source.FormatKey(prefix, next[prefix])}
+			c := call{key: source.FormatAppendKey(prefix, next[prefix])}
 			rows := rapid.IntRange(1, 4).Draw(rt, "rows")
 			c.rows = e.append(t, 0, int64(len(want)), rows, c.key)
 			if c.rows != (tidemill.Range{First: int64(len(want)), Next: int64(len(want) + rows)}) {
@@ -297,7 +297,7 @@ func testKeysProperty(e *env) {
 			calls = append(calls, c)
 		}
 		for prefix, number := range next {
-			if last, err := t.LastKey(e.ctx, 0, prefix); err != nil || last != source.FormatKey(prefix, number) {
+			if last, err := t.LastKey(e.ctx, 0, prefix); err != nil || last != source.FormatAppendKey(prefix, number) {
 				rt.Fatalf("last key of %q: %q %v, want %d", prefix, last, err, number)
 			}
 		}

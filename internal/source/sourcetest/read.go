@@ -62,7 +62,7 @@ func testEveryType(e *env) {
 	}
 }
 
-func testCutAnywhere(e *env) {
+func testAnyBatchBoundary(e *env) {
 	const n = 60
 	t := e.topic("t", 1)
 	for at, i := 0, 1; at < n; i++ {
@@ -107,7 +107,7 @@ func testAnyOffset(e *env) {
 	}
 }
 
-func testEvolve(e *env) {
+func testSchemaEvolution(e *env) {
 	t := e.topic("t", 1)
 	e.append(t, 0, 0, 3, "")
 	refuse := func(fields ...arrow.Field) {
@@ -137,12 +137,12 @@ func testEvolve(e *env) {
 	_, err = t.Append(e.ctx, 0, rec, "")
 	rec.Release()
 	e.must(err)
-	e.checkExtra(t, 8, 5)
+	e.checkAddedColumn(t, 8, 5)
 }
 
-// checkExtra reads n rows and checks that the extra column is null in the leading rows, and in no others. The argument
+// checkAddedColumn reads n rows and checks that the extra column is null in the leading rows, and in no others. The argument
 // known is the number of these leading rows.
-func (e *env) checkExtra(t source.Topic, n, known int) {
+func (e *env) checkAddedColumn(t source.Topic, n, known int) {
 	e.Helper()
 	r, err := t.Reader(e.ctx, 0, 0)
 	e.must(err)
@@ -184,7 +184,7 @@ func testEvolveWhileReading(e *env) {
 	b.Rows.Release()
 }
 
-func testWaits(e *env) {
+func testReaderWaitsForRows(e *env) {
 	t := e.topic("t", 1)
 	r := e.reader(t, 0, 0)
 	ctx, cancel := context.WithTimeout(e.ctx, 20*time.Millisecond)

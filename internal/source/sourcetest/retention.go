@@ -74,7 +74,7 @@ func (e *env) appendUntilFull(t source.Topic, from int64) int64 {
 	}
 }
 
-func testFull(e *env) {
+func testFullStream(e *env) {
 	t := e.topic("t", 1)
 	held := e.appendUntilFull(t, 0)
 	if held == 0 {
@@ -95,7 +95,7 @@ func testFull(e *env) {
 	}
 }
 
-func testFullRetain(e *env) {
+func testFullStreamWithRetention(e *env) {
 	t := e.topic("t", 1)
 	e.append(t, 0, 0, 8, "other/8")
 	held := 8 + e.appendUntilFull(t, 8)

@@ -9,30 +9,30 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// spacedTopic presents row i of a topic at offset i×stride. With a stride above 1 it has gaps, like a compacted Kafka
+// offsetGapTopic presents row i of a topic at offset i×stride. With a stride above 1 it has gaps, like a compacted Kafka
 // topic. Only its method Reader translates offsets.
-type spacedTopic struct {
+type offsetGapTopic struct {
 	source.Topic
 	stride int64
 	open   int // number of readers that have not been closed
 }
 
-func (t *spacedTopic) Reader(ctx context.Context, p int, offset int64) (source.Reader, error) {
+func (t *offsetGapTopic) Reader(ctx context.Context, p int, offset int64) (source.Reader, error) {
 	r, err := t.Topic.Reader(ctx, p, (offset+t.stride-1)/t.stride)
 	if err != nil {
 		return nil, err
 	}
 	t.open++
-	return &spacedReader{Reader: r, t: t, pos: offset}, nil
+	return &offsetGapReader{Reader: r, t: t, pos: offset}, nil
 }
 
-type spacedReader struct {
+type offsetGapReader struct {
 	source.Reader
-	t   *spacedTopic
+	t   *offsetGapTopic
 	pos int64
 }
 
-func (r *spacedReader) Next(ctx context.Context, most int) (tidemill.Batch, error) {
+func (r *offsetGapReader) Next(ctx context.Context, most int) (tidemill.Batch, error) {
 	b, err := r.Reader.Next(ctx, most)
 	if err != nil {
 		return b, err
@@ -47,16 +47,16 @@ func (r *spacedReader) Next(ctx context.Context, most int) (tidemill.Batch, erro
 	return b, nil
 }
 
-func (r *spacedReader) Position() int64 { return r.pos }
+func (r *offsetGapReader) Position() int64 { return r.pos }
 
-func (r *spacedReader) Close() error {
+func (r *offsetGapReader) Close() error {
 	r.t.open--
 	return r.Reader.Close()
 }
 
 // newSpacedTopic returns a topic with the ids 0 to 19 in partition 1, appended in two halves.
-func (e *env) newSpacedTopic(name string, stride int64) *spacedTopic {
-	t := &spacedTopic{Topic: e.topic(name, 2), stride: stride}
+func (e *env) newSpacedTopic(name string, stride int64) *offsetGapTopic {
+	t := &offsetGapTopic{Topic: e.topic(name, 2), stride: stride}
 	e.append(t, 1, 0, 10, "")
 	e.append(t, 1, 10, 10, "")
 	e.Cleanup(func() {
@@ -69,7 +69,7 @@ func (e *env) newSpacedTopic(name string, stride int64) *spacedTopic {
 
 // scanIDs returns the ids in a scan of t that begins at the offset first, and the offset at which the scan ends. It
 // checks that the batches follow each other, and that each has at most the given number of rows.
-func (e *env) scanIDs(t *spacedTopic, batches iter.Seq2[tidemill.Batch, error], first int64, most int) (ids []int64, next int64) {
+func (e *env) scanIDs(t *offsetGapTopic, batches iter.Seq2[tidemill.Batch, error], first int64, most int) (ids []int64, next int64) {
 	e.Helper()
 	next = first
 	for b, err := range batches {
@@ -93,7 +93,7 @@ func testScan(e *env) {
 	dense, sparse := e.newSpacedTopic("dense", 1), e.newSpacedTopic("sparse", 10)
 	for _, c := range []struct {
 		name        string
-		t           *spacedTopic
+		t           *offsetGapTopic
 		first, next int64
 		id, rows    int64 // first id and number of the rows in the range
 	}{
@@ -121,7 +121,7 @@ func testScan(e *env) {
 func testScanHead(e *env) {
 	dense, sparse := e.newSpacedTopic("dense", 1), e.newSpacedTopic("sparse", 10)
 	for _, c := range []struct {
-		t           *spacedTopic
+		t           *offsetGapTopic
 		first, next int64
 		want        []int64
 	}{

@@ -36,47 +36,47 @@ func Run(t *testing.T, open Open, opts Options) {
 		f    func(*env)
 	}{
 		{"CreateOpenDelete", testCreate},
-		{"Refusals", testRefusals},
+		{"Refusals", testInvalidArguments},
 		{"AppendRead", testAppendRead},
 		{"EveryType", testEveryType},
-		{"BadText", testBadText},
-		{"CutAnywhere", testCutAnywhere},
+		{"BadText", testInvalidUTF8},
+		{"CutAnywhere", testAnyBatchBoundary},
 		{"AnyOffset", testAnyOffset},
 		{"ConcurrentProducers", testConcurrent},
-		{"Keys", testKeys},
-		{"KeysProperty", testKeysProperty},
-		{"KeysFollow", testFollow},
-		{"OverlappingProducers", testOverlap},
-		{"Evolve", testEvolve},
+		{"Keys", testIdempotencyKeys},
+		{"KeysProperty", testRandomIdempotencyKeys},
+		{"KeysFollow", testChainedKeys},
+		{"OverlappingProducers", testOverlappingProducers},
+		{"Evolve", testSchemaEvolution},
 		{"EvolveWhileReading", testEvolveWhileReading},
-		{"WaitsAtTail", testWaits},
+		{"WaitsAtTail", testReaderWaitsForRows},
 		{"PositionAndBuffered", testPosition},
 		{"Scan", testScan},
 		{"ScanHead", testScanHead},
 		{"ScanEndsEarly", testScanEndsEarly},
 		{"OffsetAt", testOffsetAt},
-		{"Stamps", testStamps},
-		{"LargeWrites", testLargeWrites},
+		{"Stamps", testWriteStamps},
+		{"LargeWrites", testLargeAppendWithHeader},
 		{"Retain", testRetain},
-		{"Grow", testGrow},
+		{"Grow", testAddPartitions},
 		{"Deleted", testDeleted},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.f(newEnv(t, open)) })
 	}
 	if opts.Reopen != nil {
-		t.Run("ReopenGrown", func(t *testing.T) { testReopenGrown(newEnv(t, open), opts.Reopen) })
+		t.Run("ReopenGrown", func(t *testing.T) { testReopenAddedPartitions(newEnv(t, open), opts.Reopen) })
 		t.Run("Reopen", func(t *testing.T) { testReopen(newEnv(t, open), opts.Reopen) })
 	}
 	if opts.Full != nil {
-		RunFull(t, opts.Full)
+		RunFullStreamTests(t, opts.Full)
 	}
 }
 
-// RunFull runs only the tests that fill a stream, for a driver that has several kinds of size limit. open has the same
+// RunFullStreamTests runs only the tests that fill a stream, for a driver that has several kinds of size limit. open has the same
 // contract as Options.Full.
-func RunFull(t *testing.T, open Open) {
-	t.Run("Full", func(t *testing.T) { testFull(newEnv(t, open)) })
-	t.Run("FullDropsWhatNobodyNeeds", func(t *testing.T) { testFullRetain(newEnv(t, open)) })
+func RunFullStreamTests(t *testing.T, open Open) {
+	t.Run("Full", func(t *testing.T) { testFullStream(newEnv(t, open)) })
+	t.Run("FullDropsWhatNobodyNeeds", func(t *testing.T) { testFullStreamWithRetention(newEnv(t, open)) })
 }
 
 // env holds one test's stream, context and allocator.

@@ -21,18 +21,18 @@ import (
 // gate.max_examples if that is more.
 const MinBuffered = 1 << 16
 
-// Config holds the dependencies of a Policy.
+// Config holds the dependencies of a Driver.
 type Config struct {
 	Gate    gate.Config
 	Rows    *rows.Reader
 	Models  *models.Cache
-	Records *record.Log
+	Records *record.DecisionLog
 	Logger  *slog.Logger
-	Free    func() (int64, bool) // returns the free memory in bytes, as ram.Free does
+	Free    func() (int64, bool) // returns the free memory in bytes, as ram.AvailableBytes does
 }
 
-// Policy feeds a gate.Book. It belongs to one goroutine.
-type Policy struct {
+// Driver feeds a gate.Book. It belongs to one goroutine.
+type Driver struct {
 	cfg  Config
 	rows *rows.Reader
 	book *gate.Book
@@ -46,16 +46,16 @@ type Policy struct {
 }
 
 // New returns the policy for a gate.
-func New(cfg Config) (*Policy, error) {
+func New(cfg Config) (*Driver, error) {
 	b, err := gate.NewBook(cfg.Gate)
-	return &Policy{cfg: cfg, rows: cfg.Rows, book: b, buffer: make([][]tidemill.Batch, cfg.Rows.Parts)}, err
+	return &Driver{cfg: cfg, rows: cfg.Rows, book: b, buffer: make([][]tidemill.Batch, cfg.Rows.Parts)}, err
 }
 
 // Rule returns the gate.
-func (p *Policy) Rule() gate.Rule { return p.book }
+func (p *Driver) Rule() gate.Rule { return p.book }
 
 // Step passes an event to the gate and stores the outcomes.
-func (p *Policy) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error) {
+func (p *Driver) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error) {
 	if _, ok := e.(gate.Release); ok {
 		model := p.cfg.Gate.Model
 		return nil, tidemill.Invalid("promote needs a version number, because model %s tests each version separately (gate.prove)", "name one of `tidemill versions "+model+"`", model)
@@ -75,16 +75,16 @@ func (p *Policy) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error)
 }
 
 // Offer makes a version a candidate. isNew is false if it was in the store when judging began.
-func (p *Policy) Offer(ctx context.Context, v *snapshot.VersionFiles, isNew bool) error {
+func (p *Driver) Offer(ctx context.Context, v *snapshot.VersionFiles, isNew bool) error {
 	if isNew && len(p.scoringRequests()) == 0 { // the reader was idle, so the baseline has not seen the recent rows
 		if err := p.rows.ResetBaseline(ctx, v); err != nil {
 			return err
 		}
 	}
-	n, checks := v.Version.Number, p.cfg.Models.Admit(v)
-	cut, err := p.rows.CutWithin(ctx, v)
+	n, checks := v.Version.Number, p.cfg.Models.CheckAndAdd(v)
+	cut, err := p.rows.VersionCutCappedAtEnd(ctx, v)
 	if err == nil && !v.Version.Outside() {
-		if err := p.rows.MeasurePresent(ctx, &v.Version, cut); err != nil && ctx.Err() == nil {
+		if err := p.rows.AdvanceCurrentEventTime(ctx, &v.Version, cut); err != nil && ctx.Err() == nil {
 			p.cfg.Logger.Warn("the times of a version's last rows cannot be read", "err", err)
 		}
 	}
@@ -96,7 +96,7 @@ func (p *Policy) Offer(ctx context.Context, v *snapshot.VersionFiles, isNew bool
 
 // testSlots returns how many versions fit into memory for testing, if all are as large as the newest. If that version is
 // not loaded it returns 0, which keeps the previous number.
-func (p *Policy) testSlots(newest *predict.Scorer) int {
+func (p *Driver) testSlots(newest *predict.Scorer) int {
 	if newest == nil {
 		return 0
 	}
@@ -117,8 +117,8 @@ func (p *Policy) testSlots(newest *predict.Scorer) int {
 }
 
 // Rows takes ownership of a batch from the reader and buffers it.
-func (p *Policy) Rows(_ context.Context, b tidemill.Batch) error {
-	if p.rows.PastEnd(b.Partition) { // discard rows after End, so that they do not fill the buffer while other partitions are read
+func (p *Driver) Rows(_ context.Context, b tidemill.Batch) error {
+	if p.rows.PartitionAtEnd(b.Partition) { // discard rows after End, so that they do not fill the buffer while other partitions are read
 		b.Rows.Release()
 		return nil
 	}
@@ -132,13 +132,13 @@ func (p *Policy) Rows(_ context.Context, b tidemill.Batch) error {
 }
 
 // Refresh does nothing, because a gate.Book has no rival jobs or labelled versions to track.
-func (p *Policy) Refresh(context.Context, bool) error { return nil }
+func (p *Driver) Refresh(context.Context, bool) error { return nil }
 
 // Contenders returns nil.
-func (p *Policy) Contenders() []wire.Contender { return nil }
+func (p *Driver) Contenders() []wire.Contender { return nil }
 
 // Advance scores the buffered rows, and seeks replacements for withdrawn champions. It never stores a version.
-func (p *Policy) Advance(ctx context.Context) (stored bool, err error) {
+func (p *Driver) Advance(ctx context.Context) (stored bool, err error) {
 	for {
 		if err := p.score(ctx); err != nil || len(p.withdrawn) == 0 {
 			return false, err
@@ -154,7 +154,7 @@ func (p *Policy) Advance(ctx context.Context) (stored bool, err error) {
 // Demand returns the rows that the gate needs. While the job makes versions, the champion is monitored on all rows.
 // After that, the last candidates are tested on the existing rows. moreRows is true if many rows have arrived since the
 // model was last judged.
-func (p *Policy) Demand(moreRows bool) rows.NeededRows {
+func (p *Driver) Demand(moreRows bool) rows.NeededRows {
 	r, from := p.rows, p.oldestNeededCut()
 	return rows.NeededRows{
 		Wanted: r.Readable() && len(p.scoringRequests()) > 0 && (r.End == nil || moreRows || len(p.book.Standings()) > 0),
@@ -164,14 +164,14 @@ func (p *Policy) Demand(moreRows bool) rows.NeededRows {
 }
 
 // Close releases the buffered rows.
-func (p *Policy) Close() {
+func (p *Driver) Close() {
 	for _, batches := range p.buffer {
 		rows.Release(batches)
 	}
 	p.buffer = nil
 }
 
-func (p *Policy) scoringRequests() []gate.Want {
+func (p *Driver) scoringRequests() []gate.Want {
 	if !p.wantsKnown {
 		p.wants, p.wantsKnown = p.book.Wants(), true
 	}
@@ -179,7 +179,7 @@ func (p *Policy) scoringRequests() []gate.Want {
 }
 
 // oldestNeededCut returns the cut below which no row is needed any more.
-func (p *Policy) oldestNeededCut() tidemill.Cut {
+func (p *Driver) oldestNeededCut() tidemill.Cut {
 	out := p.rows.Floor.Clone() // future versions will need the rows after this cut
 	if p.rows.End != nil {
 		out = p.rows.End.Clone()
@@ -198,8 +198,8 @@ func (p *Policy) oldestNeededCut() tidemill.Cut {
 	return out.Max(p.rows.First)
 }
 
-// prune releases the buffered rows that are no longer needed.
-func (p *Policy) prune() {
+// releaseUnneededRows releases the buffered rows that are no longer needed.
+func (p *Driver) releaseUnneededRows() {
 	for i, from := range p.oldestNeededCut()[:len(p.buffer)] {
 		for len(p.buffer[i]) > 0 && p.buffer[i][0].Range.Next <= from {
 			p.buffered -= int(p.buffer[i][0].Rows.NumRows())
@@ -210,8 +210,8 @@ func (p *Policy) prune() {
 }
 
 // score scores buffered rows until the gate wants none of them.
-func (p *Policy) score(ctx context.Context) error {
-	for again := true; again && ctx.Err() == nil; p.prune() {
+func (p *Driver) score(ctx context.Context) error {
+	for again := true; again && ctx.Err() == nil; p.releaseUnneededRows() {
 		again = false
 		for _, batches := range p.buffer {
 			for _, b := range batches {
@@ -225,7 +225,7 @@ func (p *Policy) score(ctx context.Context) error {
 				if err := p.scoreBatch(ctx, b.Slice(tidemill.Range{First: first, Next: b.Range.Next}), wants); err != nil {
 					return err
 				}
-				if now := p.scoringRequests(); len(now) > 0 && slices.EqualFunc(wants, now, sameWant) {
+				if now := p.scoringRequests(); len(now) > 0 && slices.EqualFunc(wants, now, sameScoringRequest) {
 					return fmt.Errorf("rows before offset %d of partition %d are needed but no longer buffered: %w", first, b.Partition, tidemill.ErrCorrupt)
 				}
 				again = true
@@ -235,14 +235,16 @@ func (p *Policy) score(ctx context.Context) error {
 	return nil
 }
 
-func sameWant(a, b gate.Want) bool { return a.Version == b.Version && slices.Equal(a.From, b.From) }
+func sameScoringRequest(a, b gate.Want) bool {
+	return a.Version == b.Version && slices.Equal(a.From, b.From)
+}
 
 // scoreBatch scores a batch with every version for which the gate wants it, and releases the batch.
-func (p *Policy) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.Want) error {
+func (p *Driver) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.Want) error {
 	sample := rows.Sample(b, p.rows.SampleRate(b))
 	b.Rows.Release()
-	p.rows.WatchInputs(sample)
-	b = p.rows.Usable(sample)
+	p.rows.MonitorInputDrift(sample)
+	b = p.rows.KeepUsableRows(sample)
 	defer b.Rows.Release()
 	e := gate.Rows{Partition: b.Partition, Range: b.Range, Offsets: make([]int64, b.Rows.NumRows()), Losses: map[int64][]float32{}}
 	for i := range e.Offsets {
@@ -263,13 +265,13 @@ func (p *Policy) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.
 		}
 		e.Losses[w.Version], newest = losses, max(newest, w.Version)
 	}
-	p.rows.WatchLabels(b, e.Losses[newest])
+	p.rows.MonitorLabelDrift(b, e.Losses[newest])
 	_, err := p.Step(ctx, e)
 	return err
 }
 
 // addLabels fills in the labels, the weights and the baseline's losses of a batch.
-func (p *Policy) addLabels(s *predict.Scorer, b tidemill.Batch, e *gate.Rows) error {
+func (p *Driver) addLabels(s *predict.Scorer, b tidemill.Batch, e *gate.Rows) error {
 	labels, weights, err := p.rows.LabelsAndWeights(s, b.Rows)
 	if err != nil {
 		return err
@@ -285,4 +287,4 @@ func (p *Policy) addLabels(s *predict.Scorer, b tidemill.Batch, e *gate.Rows) er
 }
 
 // Awaited returns nil, because a Book has no contenders.
-func (*Policy) Awaited() []wire.Notice { return nil }
+func (*Driver) Awaited() []wire.Notice { return nil }

@@ -39,13 +39,13 @@ type waitingRows struct {
 	since time.Time       // when rows began to wait for the next version; zero if none have
 	// backlogEnd is the sum of the offsets at which the present backlog ends; 0 if there is none.
 	backlogEnd int64
-	passed     tidemill.Cut // catchUp has scored or skipped the rows before this cut
+	passed     tidemill.Cut // catchUpBeforeOffer has scored or skipped the rows before this cut
 	pace       int64        // number of rows between the last two versions
 	paceAt     time.Time    // when the last version arrived
 }
 
-// untrained returns the number of rows that lie before cut but not before trained.
-func untrained(cut, trained tidemill.Cut) (n int64) {
+// countUntrainedRows returns the number of rows that lie before cut but not before trained.
+func countUntrainedRows(cut, trained tidemill.Cut) (n int64) {
 	for p, next := range cut {
 		n += max(0, next-rows.OffsetAt(trained, p))
 	}
@@ -53,12 +53,12 @@ func untrained(cut, trained tidemill.Cut) (n int64) {
 }
 
 // backlogWait returns how long rows of a backlog wait for the next version.
-func (p *Policy) backlogWait() time.Duration {
+func (p *Driver) backlogWait() time.Duration {
 	return min(mostWait, max(leastWait, p.rows.Spec.Train.Snapshot.Time))
 }
 
-// usualRows returns how many rows the job normally trains between two versions.
-func (p *Policy) usualRows() int64 {
+// usualRowsPerVersion returns how many rows the job normally trains between two versions.
+func (p *Driver) usualRowsPerVersion() int64 {
 	every := p.rows.Spec.Train.Snapshot
 	if every.Rows == 0 && time.Since(p.hold.paceAt) < 2*max(leastWait, every.Time) {
 		return p.hold.pace
@@ -66,21 +66,21 @@ func (p *Policy) usualRows() int64 {
 	return every.Rows
 }
 
-// mustWait reports whether a batch has to wait for the next version.
-func (p *Policy) mustWait(ctx context.Context, b *tidemill.Batch) (bool, error) {
+// mustWaitForNextVersion reports whether a batch has to wait for the next version.
+func (p *Driver) mustWaitForNextVersion(ctx context.Context, b *tidemill.Batch) (bool, error) {
 	r, h, cut := p.rows, &p.hold, p.heads[len(p.heads)-1].cut
 	if r.End != nil || r.Spec.Gate.Every > 0 || b.Range.Next <= rows.OffsetAt(cut, b.Partition) {
 		return false, nil
 	}
 	wait := p.backlogWait()
 	if h.backlogEnd == 0 {
-		trained, read := cut.Max(p.cfg.Relay.TrainedCut()), r.Pad(p.line.Counted())
+		trained, read := cut.Max(p.cfg.Relay.TrainedCut()), r.PadCut(p.line.Counted())
 		read[b.Partition] = max(read[b.Partition], b.Range.Next)
-		ahead, known := untrained(read, trained), trained.Rows()-tidemill.Cut(r.Spec.Stream.Offsets).Rows()
+		ahead, known := countUntrainedRows(read, trained), trained.Rows()-tidemill.Cut(r.Spec.Stream.Offsets).Rows()
 		switch {
 		case known < youngRows && ahead > max(minWaiting, known/4):
 			wait = leastWait
-		case ahead > max(minBacklog, 2*p.usualRows()) && p.line.Caught() && p.cfg.Running != "":
+		case ahead > max(minBacklog, 2*p.usualRowsPerVersion()) && p.line.Caught() && p.cfg.Running != "":
 			end, err := r.TopicEnd(ctx)
 			if err != nil {
 				return false, err
@@ -97,21 +97,21 @@ func (p *Policy) mustWait(ctx context.Context, b *tidemill.Batch) (bool, error) 
 }
 
 // scoreWaitingBatch scores the batch that was waiting for the next version, unless it has to wait longer.
-func (p *Policy) scoreWaitingBatch(ctx context.Context) error {
+func (p *Driver) scoreWaitingBatch(ctx context.Context) error {
 	b := p.hold.batch
 	if b == nil {
 		return nil
 	}
-	if wait, err := p.mustWait(ctx, b); wait || err != nil {
+	if wait, err := p.mustWaitForNextVersion(ctx, b); wait || err != nil {
 		return err
 	}
 	p.hold.batch = nil
-	return p.countLive(ctx, *b)
+	return p.scoreNewRows(ctx, *b)
 }
 
-// countExisting scores rows of the initial backlog: at most existingRows between a version's cut and the next
+// scoreInitialBacklog scores rows of the initial backlog: at most existingRows between a version's cut and the next
 // version's.
-func (p *Policy) countExisting(ctx context.Context, by gate.Serving, next tidemill.Cut) error {
+func (p *Driver) scoreInitialBacklog(ctx context.Context, by gate.Serving, next tidemill.Cut) error {
 	if by.Cut == nil {
 		return nil
 	}
@@ -125,25 +125,25 @@ func (p *Policy) countExisting(ctx context.Context, by gate.Serving, next tidemi
 	}); err != nil {
 		return err
 	}
-	end := p.rows.Pad(by.Cut)
+	end := p.rows.PadCut(by.Cut)
 	for i, r := range ranges {
 		end[i] = max(end[i], r.Next)
 	}
-	return p.measureRuns(ctx, end)
+	return p.reportEqualLabelRuns(ctx, end)
 }
 
-// catchUp is called before the job's next version is offered. If the job or the judge is behind, it scores the
+// catchUpBeforeOffer is called before the job's next version is offered. If the job or the judge is behind, it scores the
 // outstanding rows that this version was trained on, so that the gate gets the rows of all partitions roughly in
 // training order. It reports whether it skipped some rows.
-func (p *Policy) catchUp(ctx context.Context, next *gate.Offer) (skipped bool, err error) {
+func (p *Driver) catchUpBeforeOffer(ctx context.Context, next *gate.Offer) (skipped bool, err error) {
 	h, newest := &p.hold, p.heads[len(p.heads)-1]
-	h.pace, h.paceAt = untrained(next.Cut, newest.cut), time.Now()
-	if untrained(next.Ready, next.Cut) > max(minBacklog, h.pace) && p.rows.Spec.Gate.Every == 0 {
+	h.pace, h.paceAt = countUntrainedRows(next.Cut, newest.cut), time.Now()
+	if countUntrainedRows(next.Ready, next.Cut) > max(minBacklog, h.pace) && p.rows.Spec.Gate.Every == 0 {
 		h.backlogEnd = max(h.backlogEnd, next.Ready.Rows())
 	}
-	behind := untrained(next.Cut, p.line.Counted())
+	behind := countUntrainedRows(next.Cut, p.line.Counted())
 	// In a live topic, score even a few rows before the version is offered, because they may be old events.
-	if behind == 0 || h.batch == nil && h.backlogEnd == 0 && behind <= minBacklog && (p.rows.Present.Time == 0 || behind < p.leastHistory()) {
+	if behind == 0 || h.batch == nil && h.backlogEnd == 0 && behind <= minBacklog && (p.rows.Present.Time == 0 || behind < p.minBackfillRows()) {
 		return false, nil
 	}
 	ranges := make([]tidemill.Range, p.rows.Parts)
@@ -155,13 +155,13 @@ func (p *Policy) catchUp(ctx context.Context, next *gate.Offer) (skipped bool, e
 		}
 		ranges[i] = tidemill.Range{First: from, Next: from + n}
 	}
-	if err := p.read(ctx, ranges, func(b tidemill.Batch) error { return p.countLive(ctx, b) }); err != nil {
+	if err := p.read(ctx, ranges, func(b tidemill.Batch) error { return p.scoreNewRows(ctx, b) }); err != nil {
 		return false, err
 	}
 	for i := range ranges {
 		if from := rows.OffsetAt(p.line.Counted(), i); from < next.Cut[i] {
 			skipped = true
-			if err := p.apply(ctx, gate.Answered{Partition: i, Range: tidemill.Range{First: from, Next: next.Cut[i]}, By: newest.version, Live: true, Gap: true}); err != nil {
+			if err := p.stepIgnoringOutcomes(ctx, gate.Answered{Partition: i, Range: tidemill.Range{First: from, Next: next.Cut[i]}, By: newest.version, Live: true, Gap: true}); err != nil {
 				return true, err
 			}
 		}
@@ -171,14 +171,14 @@ func (p *Policy) catchUp(ctx context.Context, next *gate.Offer) (skipped bool, e
 }
 
 // read passes the rows of one range per partition to f, which takes ownership of them.
-func (p *Policy) read(ctx context.Context, ranges []tidemill.Range, f func(tidemill.Batch) error) error {
+func (p *Driver) read(ctx context.Context, ranges []tidemill.Range, f func(tidemill.Batch) error) error {
 	if !p.rows.Readable() {
 		return nil
 	}
 	batches, err := p.rows.Read(ctx, ranges)
 	if err != nil {
 		rows.Release(batches)
-		return p.unlessTransient(ctx, err, "cannot read the rows before the next version, so they are not scored")
+		return p.keepOnlyTransientError(ctx, err, "cannot read the rows before the next version, so they are not scored")
 	}
 	for i, b := range batches {
 		// The rows will be kept. Without a copy they would pin their whole message, which is fetched anew for each version.

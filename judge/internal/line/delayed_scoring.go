@@ -33,9 +33,9 @@ const (
 
 // delayedScoring is the state of scoring at the label delay.
 type delayedScoring struct {
-	loaded []loadedMark // the versions loaded to score rows at the label delay; the most recently used is last
-	rows   int64        // number of rows scored so far
-	lost   []int64      // versions that should score rows at the label delay but cannot be read
+	loaded []loadedDelayedVersion // the versions loaded to score rows at the label delay; the most recently used is last
+	rows   int64                  // number of rows scored so far
+	lost   []int64                // versions that should score rows at the label delay but cannot be read
 	// tenth is the version that scores backlog rows for which no version is a label delay older. It is replaced after
 	// each tenth of the backlog.
 	tenth gate.Serving
@@ -43,7 +43,7 @@ type delayedScoring struct {
 	newest, time int64
 }
 
-type loadedMark struct {
+type loadedDelayedVersion struct {
 	version int64
 	usedAt  int64 // number of rows that had been scored when the version was last used
 }
@@ -57,14 +57,14 @@ func (d *delayedScoring) versions() []int64 {
 	return out
 }
 
-// markedScorer returns the scorer of a marked version, and loads it if necessary. It returns nil if the version's files are lost.
-func (p *Policy) markedScorer(ctx context.Context, version int64) (*predict.Scorer, error) {
+// delayedVersionScorer returns the scorer of a marked version, and loads it if necessary. It returns nil if the version's files are lost.
+func (p *Driver) delayedVersionScorer(ctx context.Context, version int64) (*predict.Scorer, error) {
 	d := &p.delayed
 	if slices.Contains(d.lost, version) {
 		return nil, nil
 	}
-	d.loaded = slices.DeleteFunc(d.loaded, func(m loadedMark) bool { return m.version == version || d.rows-m.usedAt > idleRows })
-	d.loaded = append(d.loaded[max(0, len(d.loaded)+1-maxLoaded):], loadedMark{version, d.rows})
+	d.loaded = slices.DeleteFunc(d.loaded, func(m loadedDelayedVersion) bool { return m.version == version || d.rows-m.usedAt > idleRows })
+	d.loaded = append(d.loaded[max(0, len(d.loaded)+1-maxLoaded):], loadedDelayedVersion{version, d.rows})
 	if s := p.models.Scorer(version); s != nil {
 		return s, nil
 	}
@@ -82,9 +82,9 @@ func (p *Policy) markedScorer(ctx context.Context, version int64) (*predict.Scor
 	return p.models.Scorer(version), nil
 }
 
-// versionTime returns the event time of the newest rows that a version was trained on, or gate.NoTime. It reads them from the partitions
+// newestTrainedEventTime returns the event time of the newest rows that a version was trained on, or gate.NoTime. It reads them from the partitions
 // that have had the most rows since the previous version. The version's watermark is used only if the topic no longer has them.
-func (p *Policy) versionTime(ctx context.Context, v *tidemill.Version, cut tidemill.Cut) (int64, error) {
+func (p *Driver) newestTrainedEventTime(ctx context.Context, v *tidemill.Version, cut tidemill.Cut) (int64, error) {
 	before := p.line.Newest().Cut
 	if cut.Rows() <= before.Rows() {
 		before = nil
@@ -102,7 +102,7 @@ func (p *Policy) versionTime(ctx context.Context, v *tidemill.Version, cut tidem
 		}
 	}
 	times, err := p.rows.ReadTimes(ctx, ranges)
-	if err = p.unlessTransient(ctx, err, "the time of a version's last rows cannot be read"); err != nil {
+	if err = p.keepOnlyTransientError(ctx, err, "the time of a version's last rows cannot be read"); err != nil {
 		return 0, err
 	}
 	if at := gate.VersionTime(times, p.cfg.Gate.Delay); at != gate.NoTime || v.Watermark == 0 {
@@ -111,15 +111,15 @@ func (p *Policy) versionTime(ctx context.Context, v *tidemill.Version, cut tidem
 	return v.Watermark, nil
 }
 
-// scoreDelayed scores each usable row with the version that the gate has chosen (marked) as about one label delay
+// scoreAtLabelDelay scores each usable row with the version that the gate has chosen (marked) as about one label delay
 // older. Rows without such a version are scored with the fallback version, unless that is 0. If the delay is counted in
 // rows, the callback position must return a row's position in the topic. e holds the fields that all resulting events
 // share.
-func (p *Policy) scoreDelayed(ctx context.Context, b tidemill.Batch, position func(offset int64) int64, e gate.Delayed, fallback int64) ([]gate.Delayed, error) {
+func (p *Driver) scoreAtLabelDelay(ctx context.Context, b tidemill.Batch, position func(offset int64) int64, e gate.Delayed, fallback int64) ([]gate.Delayed, error) {
 	n := int(b.Rows.NumRows())
 	var at []int64
 	if p.cfg.Gate.Delay.Time > 0 {
-		at = p.rows.Times(b)
+		at = p.rows.EventTimes(b)
 	} else {
 		for i := range n {
 			at = append(at, position(b.Offset(i)))
@@ -138,13 +138,13 @@ func (p *Policy) scoreDelayed(ctx context.Context, b tidemill.Batch, position fu
 		)
 		if e.By, e.Early = version, version == 0; e.Early {
 			e.By, s = fallback, p.models.Scorer(fallback)
-		} else if s, err = p.markedScorer(ctx, version); err != nil {
+		} else if s, err = p.delayedVersionScorer(ctx, version); err != nil {
 			return nil, err
 		}
 		if s == nil {
 			continue
 		}
-		if err := p.lossesOf(s, rows.Select(b, func(i int) bool { return marked[i] == version }), &e); err != nil {
+		if err := p.fillVersionLosses(s, rows.Select(b, func(i int) bool { return marked[i] == version }), &e); err != nil {
 			return nil, err
 		}
 		out = append(out, e)
@@ -152,8 +152,8 @@ func (p *Policy) scoreDelayed(ctx context.Context, b tidemill.Batch, position fu
 	return out, nil
 }
 
-// lossesOf fills in the losses of a version and of its baseline on a batch, and releases the batch.
-func (p *Policy) lossesOf(s *predict.Scorer, b tidemill.Batch, e *gate.Delayed) error {
+// fillVersionLosses fills in the losses of a version and of its baseline on a batch, and releases the batch.
+func (p *Driver) fillVersionLosses(s *predict.Scorer, b tidemill.Batch, e *gate.Delayed) error {
 	defer b.Rows.Release()
 	labels, weights, err := p.rows.LabelsAndWeights(s, b.Rows)
 	if err != nil {
@@ -161,7 +161,7 @@ func (p *Policy) lossesOf(s *predict.Scorer, b tidemill.Batch, e *gate.Delayed) 
 	}
 	baseline := p.rows.Baseline
 	if v := s.Model().Version(); len(v.Baseline) == max(1, len(p.rows.Spec.Label.Classes)) {
-		baseline = predict.NewConstant(&p.rows.Spec, v.Baseline, float64(v.Examples))
+		baseline = predict.NewBaselineFromValues(&p.rows.Spec, v.Baseline, float64(v.Examples))
 	}
 	e.Weights = weights
 	if len(weights) == 0 {
@@ -172,29 +172,29 @@ func (p *Policy) lossesOf(s *predict.Scorer, b tidemill.Batch, e *gate.Delayed) 
 	return err
 }
 
-// scoreLiveDelayed scores newly arrived rows at the label delay. The gate must not have counted these rows yet.
-func (p *Policy) scoreLiveDelayed(ctx context.Context, b tidemill.Batch) ([]gate.Delayed, error) {
+// scoreNewRowsAtLabelDelay scores newly arrived rows at the label delay. The gate must not have counted these rows yet.
+func (p *Driver) scoreNewRowsAtLabelDelay(ctx context.Context, b tidemill.Batch) ([]gate.Delayed, error) {
 	if len(p.line.Marks()) == 0 {
 		return nil, nil
 	}
 	counted := p.line.Counted()
 	others := counted.Rows() - rows.OffsetAt(counted, b.Partition)
-	return p.scoreDelayed(ctx, b, func(offset int64) int64 { return others + offset }, gate.Delayed{Live: true}, 0)
+	return p.scoreAtLabelDelay(ctx, b, func(offset int64) int64 { return others + offset }, gate.Delayed{Live: true}, 0)
 }
 
-// applyDelayed passes events to the gate.
-func (p *Policy) applyDelayed(ctx context.Context, events []gate.Delayed) error {
+// sendDelayedLossEvents passes events to the gate.
+func (p *Driver) sendDelayedLossEvents(ctx context.Context, events []gate.Delayed) error {
 	for _, e := range events {
-		if err := p.apply(ctx, e); err != nil {
+		if err := p.stepIgnoringOutcomes(ctx, e); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// sampleExisting scores a sample of the initial backlog between a version's cut and the next version's. The sample is
+// scoreBacklogSample scores a sample of the initial backlog between a version's cut and the next version's. The sample is
 // spread over all these rows, or over those that are close enough to the cut for the delay.
-func (p *Policy) sampleExisting(ctx context.Context, by gate.Serving, next *gate.Offer) error {
+func (p *Driver) scoreBacklogSample(ctx context.Context, by gate.Serving, next *gate.Offer) error {
 	d, delay, began := &p.delayed, p.cfg.Gate.Delay, p.line.Began()
 	if delay.IsZero() || by.Cut == nil || !p.rows.Readable() {
 		return nil
@@ -236,7 +236,7 @@ func (p *Policy) sampleExisting(ctx context.Context, by gate.Serving, next *gate
 	var failed error // holds a scoring error, to tell it apart from a read error
 	err := p.rows.Scan(ctx, ranges, func(b tidemill.Batch) error {
 		defer b.Rows.Release()
-		sample := p.rows.Usable(rows.Sample(b, rate))
+		sample := p.rows.KeepUsableRows(rows.Sample(b, rate))
 		defer sample.Rows.Release()
 		r, fallback := whole[b.Partition], d.tenth.Version
 		if s := p.line.Served(); s != nil && s.AtDelay && !delay.Forever {
@@ -246,16 +246,16 @@ func (p *Policy) sampleExisting(ctx context.Context, by gate.Serving, next *gate
 			return by.Cut.Rows() + int64(float64(offset-r.First)*float64(span)/float64(r.Next-r.First))
 		}
 		var events []gate.Delayed
-		if events, failed = p.scoreDelayed(ctx, sample, position, gate.Delayed{Stride: 1 / (near * rate)}, fallback); failed == nil {
-			failed = p.applyDelayed(ctx, events)
+		if events, failed = p.scoreAtLabelDelay(ctx, sample, position, gate.Delayed{Stride: 1 / (near * rate)}, fallback); failed == nil {
+			failed = p.sendDelayedLossEvents(ctx, events)
 		}
 		return failed
 	})
-	return cmp.Or(failed, p.unlessTransient(ctx, err, "rows from before the job cannot be scored at the label delay"))
+	return cmp.Or(failed, p.keepOnlyTransientError(ctx, err, "rows from before the job cannot be scored at the label delay"))
 }
 
-// unlessTransient returns err if a retry may succeed. It logs any other error with the message, and returns nil.
-func (p *Policy) unlessTransient(ctx context.Context, err error, message string) error {
+// keepOnlyTransientError returns err if a retry may succeed. It logs any other error with the message, and returns nil.
+func (p *Driver) keepOnlyTransientError(ctx context.Context, err error, message string) error {
 	if err == nil || errors.Is(err, tidemill.ErrUnavailable) || ctx.Err() != nil {
 		return err
 	}

@@ -16,14 +16,14 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
-// Config holds the dependencies of a Policy.
+// Config holds the dependencies of a Driver.
 type Config struct {
 	Gate    gate.Config
 	Lineage string // identifies the training run whose versions the gate evaluates together
 	Running string // the name of the job that trains the model now; "" if none does
 	Rows    *rows.Reader
 	Models  *models.Cache
-	Records *record.Log
+	Records *record.DecisionLog
 	Relay   *relay.Relay
 	Logger  *slog.Logger
 	// Backlog returns the sum of the offsets at which a job's topic ended when the job was submitted.
@@ -32,11 +32,11 @@ type Config struct {
 	Rivals func() map[string]string
 	// Requests returns the counts of the model's requests, or nil if it has none. Presence reads those of its topic.
 	Requests func(context.Context) *skew.RequestStats
-	Presence func(context.Context) (*skew.Presence, error)
+	Presence func(context.Context) (*skew.ColumnPresence, error)
 }
 
-// Policy feeds a gate.Line. It belongs to one goroutine.
-type Policy struct {
+// Driver feeds a gate.Line. It belongs to one goroutine.
+type Driver struct {
 	cfg    Config
 	rows   *rows.Reader
 	models *models.Cache
@@ -70,15 +70,15 @@ type scoringVersion struct {
 const maxHeads = 8
 
 // Rule returns the gate.
-func (p *Policy) Rule() gate.Rule { return p.line }
+func (p *Driver) Rule() gate.Rule { return p.line }
 
 // Step passes an event to the gate and stores the outcomes.
-func (p *Policy) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error) {
-	p.checkRequests(ctx)
+func (p *Driver) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error) {
+	p.reportMissingRequestColumns(ctx)
 	outs, refused := p.line.Step(e)
 	switch e.(type) {
 	case gate.ByHand, gate.Fallback:
-		p.classifyAnchor()
+		p.reportAnchorSource()
 	}
 	if len(outs) > 0 && p.shadowVersion() != 0 { // update the relay before the replicas stop following, so that the deltas continue without a gap
 		p.updateRelay()
@@ -93,8 +93,8 @@ func (p *Policy) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error)
 	return outs, refused
 }
 
-// classifyAnchor tells the gate whether its anchor comes from another source than the model's current job.
-func (p *Policy) classifyAnchor() {
+// reportAnchorSource tells the gate whether its anchor comes from another source than the model's current job.
+func (p *Driver) reportAnchorSource() {
 	if s := p.models.Scorer(p.line.Anchor().Version); s != nil {
 		v := s.Model().Version()
 		p.line.SetAnchorOutside(v.Outside() || v.Lineage != p.cfg.Lineage)
@@ -102,7 +102,7 @@ func (p *Policy) classifyAnchor() {
 }
 
 // shadowVersion returns the newest version if its live updates have to be scored although it does not serve, and otherwise 0.
-func (p *Policy) shadowVersion() int64 {
+func (p *Driver) shadowVersion() int64 {
 	if !p.line.Frozen() || !p.line.Caught() || p.line.ByHand() || p.rows.End != nil {
 		return 0
 	}
@@ -114,23 +114,23 @@ func (p *Policy) shadowVersion() int64 {
 const wantLinger = 5 * time.Second
 
 // updateRelay informs the relay of the deltas that the judge needs.
-func (p *Policy) updateRelay() {
+func (p *Driver) updateRelay() {
 	j := relay.LocalJudge{Counted: p.line.Counted(), Shadow: p.shadowVersion()}
 	if j.Shadow != 0 || p.shadowed {
 		p.wantedUntil = time.Now().Add(wantLinger)
 	}
 	p.shadowed, j.Wanted = j.Shadow != 0, time.Now().Before(p.wantedUntil)
-	p.cfg.Relay.SetJudging(j)
+	p.cfg.Relay.SetLocalJudge(j)
 }
 
-// apply is like Step, but does not return the outcomes.
-func (p *Policy) apply(ctx context.Context, e gate.Event) error {
+// stepIgnoringOutcomes is like Step, but does not return the outcomes.
+func (p *Driver) stepIgnoringOutcomes(ctx context.Context, e gate.Event) error {
 	_, err := p.Step(ctx, e)
 	return err
 }
 
 // freeModels frees the versions that will not be scored again.
-func (p *Policy) freeModels() {
+func (p *Driver) freeModels() {
 	if p.line.Caught() {
 		p.delayed.tenth = gate.Serving{}
 	}
@@ -145,7 +145,7 @@ func (p *Policy) freeModels() {
 }
 
 // Offer checks a version and passes it to the gate. isNew is false if it was in the store when judging began.
-func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew bool) error {
+func (p *Driver) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew bool) error {
 	v := &files.Version
 	if isNew && v.Job == p.rows.Job && v.Lineage != p.cfg.Lineage && !v.Imported() {
 		return models.ErrOtherJob
@@ -159,11 +159,11 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	before, skipped := p.line.Newest(), false
 	if s := p.models.Scorer(v.Number); s != nil && p.models.Scorer(before.Version) != nil && before.Version < v.Number && !e.Elsewhere {
 		if !p.line.Caught() {
-			if err = p.countExisting(ctx, before, e.Cut); err == nil {
-				err = p.sampleExisting(ctx, before, &e)
+			if err = p.scoreInitialBacklog(ctx, before, e.Cut); err == nil {
+				err = p.scoreBacklogSample(ctx, before, &e)
 			}
 		} else {
-			skipped, err = p.catchUp(ctx, &e)
+			skipped, err = p.catchUpBeforeOffer(ctx, &e)
 		}
 		if err != nil {
 			return err
@@ -182,12 +182,12 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 		return err
 	}
 	if e.Last && !v.Outside() && !e.Elsewhere {
-		if err := p.unlessTransient(ctx, p.rows.MeasurePresent(ctx, v, e.Cut), "the times of a version's last rows cannot be read"); err != nil {
+		if err := p.keepOnlyTransientError(ctx, p.rows.AdvanceCurrentEventTime(ctx, v, e.Cut), "the times of a version's last rows cannot be read"); err != nil {
 			return err
 		}
 	}
 	e.Present = p.rows.Present
-	if err := p.apply(ctx, e); err != nil || e.Elsewhere {
+	if err := p.stepIgnoringOutcomes(ctx, e); err != nil || e.Elsewhere {
 		return err
 	}
 	p.delayed.newest, p.delayed.time = e.Version, e.Time
@@ -199,15 +199,15 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	if e.Cut.Rows() >= p.hold.backlogEnd {
 		p.hold.backlogEnd = 0
 	}
-	p.pushHead(e.Ready)
+	p.addScoringVersion(e.Ready)
 	return nil
 }
 
 // prepareOffer loads and checks a version, and describes it for the gate.
-func (p *Policy) prepareOffer(ctx context.Context, files *snapshot.VersionFiles) (e gate.Offer, err error) {
+func (p *Driver) prepareOffer(ctx context.Context, files *snapshot.VersionFiles) (e gate.Offer, err error) {
 	v := &files.Version
-	e.Version, e.Mechanics = v.Number, p.models.Admit(files)
-	if e.Cut, err = p.rows.CutWithin(ctx, files); err != nil {
+	e.Version, e.Mechanics = v.Number, p.models.CheckAndAdd(files)
+	if e.Cut, err = p.rows.VersionCutCappedAtEnd(ctx, files); err != nil {
 		return e, err
 	}
 	backlog, err := p.cfg.Backlog(ctx, v.Job)
@@ -217,11 +217,11 @@ func (p *Policy) prepareOffer(ctx context.Context, files *snapshot.VersionFiles)
 	if p.rows.Spec.Train.End == nil { // rows that arrived before the first version belong to the backlog too
 		began := p.line.Began()
 		if began == nil {
-			began = p.rows.Pad(v.Ready)
+			began = p.rows.PadCut(v.Ready)
 		}
 		backlog = max(backlog, began.Rows())
 	}
-	e.Ready, e.Last = p.rows.Pad(v.Ready).Max(e.Cut), e.Cut.Rows() >= backlog
+	e.Ready, e.Last = p.rows.PadCut(v.Ready).Max(e.Cut), e.Cut.Rows() >= backlog
 	switch {
 	case v.CopyOf != 0:
 		e.Elsewhere, e.Rival = true, v.Job
@@ -234,19 +234,19 @@ func (p *Policy) prepareOffer(ctx context.Context, files *snapshot.VersionFiles)
 	}
 	e.Examples = v.Examples
 	if p.cfg.Gate.Delay.Time > 0 && !e.Elsewhere {
-		e.Time, err = p.versionTime(ctx, v, e.Cut)
+		e.Time, err = p.newestTrainedEventTime(ctx, v, e.Cut)
 	}
 	return e, err
 }
 
-// pushHead makes the job's newest version score the rows from the given offsets on, unless it is already the last entry
+// addScoringVersion makes the job's newest version score the rows from the given offsets on, unless it is already the last entry
 // of p.heads.
-func (p *Policy) pushHead(from tidemill.Cut) {
+func (p *Driver) addScoringVersion(from tidemill.Cut) {
 	newest := p.line.Newest().Version
 	if newest == 0 || len(p.heads) > 0 && p.heads[len(p.heads)-1].version == newest {
 		return
 	}
-	p.dropHeads()
+	p.dropFinishedScoringVersions()
 	if len(p.heads) == maxHeads {
 		p.heads = slices.Delete(p.heads, 1, 2)
 	}
@@ -255,17 +255,17 @@ func (p *Policy) pushHead(from tidemill.Cut) {
 }
 
 // cutOf returns the cut of a loaded version, or nil.
-func (p *Policy) cutOf(version int64) tidemill.Cut {
+func (p *Driver) cutOf(version int64) tidemill.Cut {
 	s := p.models.Scorer(version)
 	if s == nil {
 		return nil
 	}
 	v := s.Model().Version()
-	return p.rows.CutOf(&v, s.Model().Spec())
+	return p.rows.PaddedVersionCut(&v, s.Model().Spec())
 }
 
-// dropHeads removes the oldest versions from p.heads once the gate has counted all rows that they had to score.
-func (p *Policy) dropHeads() {
+// dropFinishedScoringVersions removes the oldest versions from p.heads once the gate has counted all rows that they had to score.
+func (p *Driver) dropFinishedScoringVersions() {
 	for len(p.heads) > 1 && rows.CutCovers(p.line.Counted(), p.heads[1].from) {
 		p.heads = p.heads[1:]
 		p.freeModels()
@@ -274,7 +274,7 @@ func (p *Policy) dropHeads() {
 
 // Refresh updates the list of rival jobs. If thorough is true, it also updates the imported and labelled versions whose
 // quality is measured.
-func (p *Policy) Refresh(ctx context.Context, thorough bool) error {
+func (p *Driver) Refresh(ctx context.Context, thorough bool) error {
 	if !p.rows.Readable() {
 		return nil
 	}
@@ -286,12 +286,12 @@ func (p *Policy) Refresh(ctx context.Context, thorough bool) error {
 
 // Advance does the work that needs no new row. If it has stored a rival's version in this model, it returns true at once. The caller
 // then offers that version and calls Advance again.
-func (p *Policy) Advance(ctx context.Context) (stored bool, err error) {
+func (p *Driver) Advance(ctx context.Context) (stored bool, err error) {
 	if err := p.scoreWaitingBatch(ctx); err != nil {
 		return false, err
 	}
-	p.checkRequests(ctx)
-	if stored, err := p.advanceRivals(ctx); stored || err != nil {
+	p.reportMissingRequestColumns(ctx)
+	if stored, err := p.loadDueRivalVersions(ctx); stored || err != nil {
 		return stored, err
 	}
 	p.updateRelay()
@@ -302,7 +302,7 @@ func (p *Policy) Advance(ctx context.Context) (stored bool, err error) {
 // Demand returns the rows that the gate needs. It needs all rows while versions are made or contenders exist. After
 // that it needs the existing rows if the newest version is undecided. moreRows is true if many rows have arrived since
 // the model was last judged.
-func (p *Policy) Demand(moreRows bool) rows.NeededRows {
+func (p *Driver) Demand(moreRows bool) rows.NeededRows {
 	r, counted := p.rows, p.line.Counted()
 	d := rows.NeededRows{Retain: r.Floor.Clone(), Full: p.hold.batch != nil, Soon: p.hold.batch != nil || p.quality.stale || p.line.Lacks()}
 	if p.hasContenders() {
@@ -311,14 +311,14 @@ func (p *Policy) Demand(moreRows bool) rows.NeededRows {
 	if counted == nil {
 		return d
 	}
-	d.Retain = r.Pad(counted)
+	d.Retain = r.PadCut(counted)
 	// the rows after the newest version's cut are scored when the next version arrives
 	if newest := p.line.Newest(); !p.line.Caught() && newest.Cut != nil {
 		for i := range d.Retain {
 			d.Retain[i] = min(d.Retain[i], rows.OffsetAt(newest.Cut, i))
 		}
 	}
-	d.Retain, d.From = d.Retain.Max(r.First), r.Pad(counted)
+	d.Retain, d.From = d.Retain.Max(r.First), r.PadCut(counted)
 	d.Lenient = true
 	if p.resumed { // read the recent rows again, so that the next version can be compared with its predecessor on them
 		for i := range d.From {
@@ -331,8 +331,8 @@ func (p *Policy) Demand(moreRows bool) rows.NeededRows {
 }
 
 // Close releases the rows and the rivals' models.
-func (p *Policy) Close() {
-	p.cfg.Relay.SetJudging(relay.LocalJudge{})
+func (p *Driver) Close() {
+	p.cfg.Relay.SetLocalJudge(relay.LocalJudge{})
 	p.recent.trim(0)
 	closeRivals(p.rivals)
 	p.rivals = nil

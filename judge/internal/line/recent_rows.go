@@ -73,7 +73,7 @@ func (r *recentRows) trim(keep int) {
 // compareWithPredecessor fills in the losses of a version and of its predecessor on the newest rows. sampled is true if the rows that
 // were scored last may lie far before the version's cut. A version that fails on them is compared again on its own last
 // rows, because it may have rightly forgotten the others.
-func (p *Policy) compareWithPredecessor(ctx context.Context, version *predict.Scorer, e *gate.Offer, sampled bool) error {
+func (p *Driver) compareWithPredecessor(ctx context.Context, version *predict.Scorer, e *gate.Offer, sampled bool) error {
 	predecessor := p.models.Scorer(p.line.Newest().Version)
 	if predecessor == nil {
 		return nil
@@ -84,10 +84,10 @@ func (p *Policy) compareWithPredecessor(ctx context.Context, version *predict.Sc
 	var last recentRows
 	defer last.trim(0)
 	ranges := make([]tidemill.Range, p.rows.Parts)
-	for i, first := range follow.RowsBack(p.rows.Pad(nil), e.Cut, compareRows) {
+	for i, first := range follow.OffsetsRowsEarlier(p.rows.PadCut(nil), e.Cut, compareRows) {
 		ranges[i] = tidemill.Range{First: first, Next: e.Cut[i]}
 	}
-	if err := p.read(ctx, ranges, func(b tidemill.Batch) error { return p.keepAgain(&last, b) }); err != nil || last.rows == 0 {
+	if err := p.read(ctx, ranges, func(b tidemill.Batch) error { return p.refillRecentRows(&last, b) }); err != nil || last.rows == 0 {
 		return err
 	}
 	e.Worse, e.Loss, e.Before, e.Baseline = nil, 0, 0, 0

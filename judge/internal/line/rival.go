@@ -29,7 +29,7 @@ type rival struct {
 }
 
 // refreshRivals updates the list of rivals, and finds the champion of each.
-func (p *Policy) refreshRivals(ctx context.Context) error {
+func (p *Driver) refreshRivals(ctx context.Context) error {
 	lineages, left := p.cfg.Rivals(), p.rivals
 	names := slices.Sorted(maps.Keys(lineages))
 	p.rivals = nil
@@ -46,22 +46,22 @@ func (p *Policy) refreshRivals(ctx context.Context) error {
 	p.quality.stale = p.quality.stale || len(left) > 0
 	closeRivals(left)
 	for _, rv := range p.rivals {
-		err := retry.Read(ctx, p.cfg.Logger, "read a rival's champion", func() error { return p.findChampion(ctx, rv, lineages[rv.name]) })
+		err := retry.Read(ctx, p.cfg.Logger, "read a rival's champion", func() error { return p.updateRivalChampion(ctx, rv, lineages[rv.name]) })
 		if err != nil && !retry.IsDataLoss(err) {
 			return err
 		}
 	}
-	return p.apply(ctx, gate.Rivals{Names: names})
+	return p.stepIgnoringOutcomes(ctx, gate.Rivals{Names: names})
 }
 
-// findChampion records a rival's champion if it is new and was made by the rival's current job.
-func (p *Policy) findChampion(ctx context.Context, rv *rival, lineage string) error {
+// updateRivalChampion records a rival's champion if it is new and was made by the rival's current job.
+func (p *Driver) updateRivalChampion(ctx context.Context, rv *rival, lineage string) error {
 	b := p.cfg.Records.Bucket
 	rec, err := registry.Serving(ctx, b, rv.name)
 	if err != nil || rec == nil {
 		return err
 	}
-	if err := p.findPromotion(ctx, rv, rec); err != nil || rv.from != nil || len(rec.Constant) > 0 || rec.Version == rv.next {
+	if err := p.detectRivalPromotion(ctx, rv, rec); err != nil || rv.from != nil || len(rec.Constant) > 0 || rec.Version == rv.next {
 		return err // a pending version is kept, or a judge that is behind would never reach the rows of the rival's newest
 	}
 	m, err := snapshot.ReadVersionManifest(ctx, b, rv.name, rec.Version)
@@ -70,14 +70,14 @@ func (p *Policy) findChampion(ctx context.Context, rv *rival, lineage string) er
 	}
 	rv.next = rec.Version
 	if m.Version.Lineage == lineage && m.Spec.SameTask(&p.rows.Spec) {
-		rv.from = p.rows.Pad(m.Version.Ready).Max(p.rows.CutOf(&m.Version, &m.Spec))
+		rv.from = p.rows.PadCut(m.Version.Ready).Max(p.rows.PaddedVersionCut(&m.Version, &m.Spec))
 	}
 	return nil
 }
 
-// advanceRivals loads a rival's next version once the judge has reached the rows that it answers. It returns true after it has copied a
+// loadDueRivalVersions loads a rival's next version once the judge has reached the rows that it answers. It returns true after it has copied a
 // version that is due to serve.
-func (p *Policy) advanceRivals(ctx context.Context) (copied bool, err error) {
+func (p *Driver) loadDueRivalVersions(ctx context.Context) (copied bool, err error) {
 	if p.line.Counted() == nil {
 		return false, nil
 	}
@@ -86,12 +86,12 @@ func (p *Policy) advanceRivals(ctx context.Context) (copied bool, err error) {
 			if err := p.loadRival(ctx, rv); err != nil {
 				return false, err
 			}
-			p.checkRequests(ctx)
+			p.reportMissingRequestColumns(ctx)
 		}
 		if !p.line.Due(rv.name) {
 			rv.copied = false
 		} else if rv.scorer != nil && !rv.copied {
-			if copied, err := p.copyRival(ctx, rv); copied || err != nil {
+			if copied, err := p.storeRivalAsNextVersion(ctx, rv); copied || err != nil {
 				return copied, err
 			}
 		}
@@ -100,7 +100,7 @@ func (p *Policy) advanceRivals(ctx context.Context) (copied bool, err error) {
 }
 
 // readRival reads a version of a rival. It returns nil without an error if the version is damaged or gone.
-func (p *Policy) readRival(ctx context.Context, rv *rival, version int64) (*snapshot.VersionFiles, error) {
+func (p *Driver) readRival(ctx context.Context, rv *rival, version int64) (*snapshot.VersionFiles, error) {
 	files, err := p.models.ReadModelVersion(ctx, rv.name, version)
 	if retry.IsDataLoss(err) {
 		p.cfg.Logger.Warn("a rival's version cannot be read", "rival", rv.name, "version", version, "err", err)
@@ -109,7 +109,7 @@ func (p *Policy) readRival(ctx context.Context, rv *rival, version int64) (*snap
 	return files, err
 }
 
-func (p *Policy) loadRival(ctx context.Context, rv *rival) error {
+func (p *Driver) loadRival(ctx context.Context, rv *rival) error {
 	rv.from = nil
 	files, err := p.readRival(ctx, rv, rv.next)
 	if files == nil {
@@ -127,8 +127,8 @@ func (p *Policy) loadRival(ctx context.Context, rv *rival) error {
 	return nil
 }
 
-// copyRival stores a rival's loaded version as this model's next one, and reports whether it did.
-func (p *Policy) copyRival(ctx context.Context, rv *rival) (bool, error) {
+// storeRivalAsNextVersion stores a rival's loaded version as this model's next one, and reports whether it did.
+func (p *Driver) storeRivalAsNextVersion(ctx context.Context, rv *rival) (bool, error) {
 	number, champion := rv.scorer.Model().Version().Number, p.line.Champion().Version
 	rv.copied = true
 	if s := p.models.Scorer(champion); s != nil && s.Model().Version().Job == rv.name && s.Model().Version().CopyOf == number {

@@ -11,41 +11,41 @@ import (
 )
 
 // Rows takes ownership of a batch from the reader. The batch is scored at once, or held until the next version.
-func (p *Policy) Rows(ctx context.Context, b tidemill.Batch) error {
+func (p *Driver) Rows(ctx context.Context, b tidemill.Batch) error {
 	b, err := p.rows.Take(b)
 	if err != nil {
 		return err
 	}
 	p.cfg.Relay.SetReadOffset(b.Partition, b.Range.Next)
 	p.hold.batch = &b
-	if err := p.findHistory(ctx, b); err != nil { // detect old events before the batch is held, so that live updates stop at once
+	if err := p.reportBackfill(ctx, b); err != nil { // detect old events before the batch is held, so that live updates stop at once
 		return err
 	}
 	return p.scoreWaitingBatch(ctx)
 }
 
-// leastHistory returns the number of old rows that make the gate hold versions back. It grows with the job's age, so that a device which
+// minBackfillRows returns the number of old rows that make the gate hold versions back. It grows with the job's age, so that a device which
 // delivers a few old events does not stop the updates of a large job.
-func (p *Policy) leastHistory() int64 { return min(2000, max(100, p.rows.Present.Cut.Rows()/1000)) }
+func (p *Driver) minBackfillRows() int64 { return min(2000, max(100, p.rows.Present.Cut.Rows()/1000)) }
 
-// findHistory sends the gate a History event if a batch shows that old events are being appended.
-func (p *Policy) findHistory(ctx context.Context, b tidemill.Batch) error {
-	if e, found := p.rows.FindHistory(b, p.line.Counted(), p.leastHistory()); found {
-		return p.apply(ctx, e)
+// reportBackfill sends the gate a History event if a batch shows that old events are being appended.
+func (p *Driver) reportBackfill(ctx context.Context, b tidemill.Batch) error {
+	if e, found := p.rows.DetectBackfill(b, p.line.Counted(), p.minBackfillRows()); found {
+		return p.stepIgnoringOutcomes(ctx, e)
 	}
 	return nil
 }
 
-// countLive scores the rows of a batch that the gate has not seen yet, passes their losses to the gate, and releases
+// scoreNewRows scores the rows of a batch that the gate has not seen yet, passes their losses to the gate, and releases
 // the batch.
-func (p *Policy) countLive(ctx context.Context, b tidemill.Batch) error {
+func (p *Driver) scoreNewRows(ctx context.Context, b tidemill.Batch) error {
 	defer b.Rows.Release()
-	if err := p.findHistory(ctx, b); err != nil {
+	if err := p.reportBackfill(ctx, b); err != nil {
 		return err
 	}
 	counted := p.line.Counted()[b.Partition]
 	if again := (tidemill.Range{First: max(b.Range.First, rows.OffsetAt(p.hold.passed, b.Partition)), Next: min(counted, b.Range.Next)}); again.First < again.Next {
-		if err := p.keepAgain(&p.recent, b.Slice(again)); err != nil { // these rows were counted before a restart
+		if err := p.refillRecentRows(&p.recent, b.Slice(again)); err != nil { // these rows were counted before a restart
 			return err
 		}
 	}
@@ -64,13 +64,13 @@ func (p *Policy) countLive(ctx context.Context, b tidemill.Batch) error {
 		}
 		rest.First = rng.Next
 	}
-	p.dropHeads()
+	p.dropFinishedScoringVersions()
 	return nil
 }
 
-// keepAgain adds rows to a list of recent rows without counting them, and releases them.
-func (p *Policy) keepAgain(to *recentRows, b tidemill.Batch) error {
-	b = p.rows.Usable(b)
+// refillRecentRows adds rows to a list of recent rows without counting them, and releases them.
+func (p *Driver) refillRecentRows(to *recentRows, b tidemill.Batch) error {
+	b = p.rows.KeepUsableRows(b)
 	defer b.Rows.Release()
 	s := p.models.Scorer(p.line.Newest().Version)
 	if b.Rows.NumRows() == 0 || s == nil {
@@ -84,14 +84,14 @@ func (p *Policy) keepAgain(to *recentRows, b tidemill.Batch) error {
 }
 
 // keepRecentBatch adds a batch to a list of recent rows.
-func (p *Policy) keepRecentBatch(to *recentRows, s labelledBatch) {
+func (p *Driver) keepRecentBatch(to *recentRows, s labelledBatch) {
 	to.add(s, p.rows.Spec.Label.Type == tidemill.Regression)
 	p.quality.stale = p.quality.stale || p.hasContenders()
 }
 
 // batchLosses returns the losses on a batch for the gate. The argument by is the version of the job that answers these rows,
 // and live is false for rows that existed before the first version.
-func (p *Policy) batchLosses(in *inputs, by scoringVersion, live bool) (e gate.Answered, err error) {
+func (p *Driver) batchLosses(in *scoringInputs, by scoringVersion, live bool) (e gate.Answered, err error) {
 	b := in.Batch
 	e = gate.Answered{Partition: b.Partition, Range: b.Range, By: by.version, Live: live, Gap: !live}
 	stored := p.models.Scorer(by.version)
@@ -111,7 +111,7 @@ func (p *Policy) batchLosses(in *inputs, by scoringVersion, live bool) (e gate.A
 			answers[contender{job: p.rows.Job}] = in.predict(s)
 		}
 	}
-	e.Updated = live && p.cfg.Relay.WithState(p.cfg.Lineage, b.Partition, b.Range.First, func(state *predict.Scorer, cut tidemill.Cut) {
+	e.Updated = live && p.cfg.Relay.WithModelAtOffset(p.cfg.Lineage, b.Partition, b.Range.First, func(state *predict.Scorer, cut tidemill.Cut) {
 		if rows.CutCovers(cut, by.cut) { // use the live state only if the stored version is not newer and so has not replaced it
 			scoreNewest(state)
 		}
@@ -133,7 +133,7 @@ func (p *Policy) batchLosses(in *inputs, by scoringVersion, live bool) (e gate.A
 	}
 	if live {
 		e.Prior = p.rows.BaselineLosses(b, e.Labels, e.Weights)
-		p.rows.WatchLabels(b, e.Newest)
+		p.rows.MonitorLabelDrift(b, e.Newest)
 		err = p.scoreChallengers(in, &e, answers)
 	} else {
 		e.Prior = p.rows.Baseline.Losses(e.Labels, e.Weights, 0)
@@ -143,7 +143,7 @@ func (p *Policy) batchLosses(in *inputs, by scoringVersion, live bool) (e gate.A
 }
 
 // scoreAndFeedGate scores a batch, passes the losses to the gate, and releases the batch.
-func (p *Policy) scoreAndFeedGate(ctx context.Context, b tidemill.Batch, by scoringVersion, live bool) error {
+func (p *Driver) scoreAndFeedGate(ctx context.Context, b tidemill.Batch, by scoringVersion, live bool) error {
 	newest := p.line.Newest().Version
 	defer b.Rows.Release()
 	share := 1.0
@@ -152,7 +152,7 @@ func (p *Policy) scoreAndFeedGate(ctx context.Context, b tidemill.Batch, by scor
 	}
 	sample := rows.Sample(b, share)
 	if live {
-		p.rows.WatchInputs(sample)
+		p.rows.MonitorInputDrift(sample)
 	}
 	in, err := p.inputsOf(ctx, b, sample, live)
 	defer in.release()
@@ -168,52 +168,52 @@ func (p *Policy) scoreAndFeedGate(ctx context.Context, b tidemill.Batch, by scor
 	}
 	var delayed []gate.Delayed
 	if live {
-		if delayed, err = p.scoreLiveDelayed(ctx, in.Batch); err != nil {
+		if delayed, err = p.scoreNewRowsAtLabelDelay(ctx, in.Batch); err != nil {
 			return err
 		}
 	}
-	if err := p.apply(ctx, e); err != nil {
+	if err := p.stepIgnoringOutcomes(ctx, e); err != nil {
 		return err
 	}
 	// Pass the losses at the label delay after the ordinary losses, so that a restart cannot count the rows twice.
-	if err := p.applyDelayed(ctx, delayed); err != nil {
+	if err := p.sendDelayedLossEvents(ctx, delayed); err != nil {
 		return err
 	}
 	if live {
-		if err := p.measureRuns(ctx, p.line.Counted()); err != nil {
+		if err := p.reportEqualLabelRuns(ctx, p.line.Counted()); err != nil {
 			return err
 		}
 	}
-	p.followGate(newest)
+	p.handleStuckLabels(newest)
 	return nil
 }
 
-// measureRuns tells the gate the true runs of equal labels before a cut, if it asks for them.
-func (p *Policy) measureRuns(ctx context.Context, end tidemill.Cut) error {
+// reportEqualLabelRuns tells the gate the true runs of equal labels before a cut, if it asks for them.
+func (p *Driver) reportEqualLabelRuns(ctx context.Context, end tidemill.Cut) error {
 	if !p.line.NeedsRuns() {
 		return nil
 	}
-	runs, err := p.rows.LabelRuns(ctx, end)
-	if err = p.unlessTransient(ctx, err, "cannot read the earlier labels, so they may be taken for stuck"); err != nil {
+	runs, err := p.rows.MeasureEqualLabelRuns(ctx, end)
+	if err = p.keepOnlyTransientError(ctx, err, "cannot read the earlier labels, so they may be taken for stuck"); err != nil {
 		return err
 	}
 	newest := p.line.Newest().Version
-	defer p.followGate(newest)
-	return p.apply(ctx, runs)
+	defer p.handleStuckLabels(newest)
+	return p.stepIgnoringOutcomes(ctx, runs)
 }
 
-// followGate updates the policy if the gate has found the labels stuck. newest is the job's newest version before that.
-func (p *Policy) followGate(newest int64) {
+// handleStuckLabels updates the policy if the gate has found the labels stuck. newest is the job's newest version before that.
+func (p *Driver) handleStuckLabels(newest int64) {
 	if p.line.Stuck() { // rows with stuck labels are useless for checking the next version
 		p.recent.trim(0)
 	}
 	if p.line.Newest().Version != newest { // the gate has gone back to the version from before the labels got stuck
-		p.pushHead(p.line.Counted().Clone())
+		p.addScoringVersion(p.line.Counted().Clone())
 	}
 }
 
 // scoreAnchor fills in the anchor's losses, unless it was trained on the rows.
-func (p *Policy) scoreAnchor(in *inputs, e *gate.Answered) (err error) {
+func (p *Driver) scoreAnchor(in *scoringInputs, e *gate.Answered) (err error) {
 	anchor := p.line.Anchor()
 	s := p.models.Scorer(anchor.Version)
 	if s == nil || in.Range.First < rows.OffsetAt(anchor.Cut, in.Partition) {
@@ -227,7 +227,7 @@ func (p *Policy) scoreAnchor(in *inputs, e *gate.Answered) (err error) {
 }
 
 // scoreChallengers fills in the losses of imports and rivals, and adds the rivals' predictions to answers.
-func (p *Policy) scoreChallengers(in *inputs, e *gate.Answered, answers map[contender][]float32) (err error) {
+func (p *Driver) scoreChallengers(in *scoringInputs, e *gate.Answered, answers map[contender][]float32) (err error) {
 	e.Challengers, e.Rivals = map[int64][]float32{}, map[string][]float32{}
 	for _, c := range p.line.Challengers() {
 		if s := p.models.Scorer(c.Version); s != nil && in.Range.First >= rows.OffsetAt(c.Cut, in.Partition) {

@@ -21,7 +21,7 @@ var ErrOtherJob = errors.New("a new version belongs to another job")
 // Cache holds the loaded versions of a model. It belongs to one goroutine.
 type Cache struct {
 	bucket   *blob.Bucket
-	tables   *snapshot.Cache
+	tables   *snapshot.TableCache
 	model    string
 	isolator engine.IsolatedCompiler
 	log      *slog.Logger
@@ -29,7 +29,7 @@ type Cache struct {
 }
 
 // New returns an empty cache. tables and isolator may be nil.
-func New(b *blob.Bucket, tables *snapshot.Cache, model string, isolator engine.IsolatedCompiler, log *slog.Logger) *Cache {
+func New(b *blob.Bucket, tables *snapshot.TableCache, model string, isolator engine.IsolatedCompiler, log *slog.Logger) *Cache {
 	return &Cache{bucket: b, tables: tables, model: model, isolator: isolator, log: log, scorers: map[int64]*predict.Scorer{}}
 }
 
@@ -62,8 +62,8 @@ func (c *Cache) Load(files *snapshot.VersionFiles) error {
 	return err
 }
 
-// Admit checks a version, and caches it if it loads.
-func (c *Cache) Admit(files *snapshot.VersionFiles) gate.Mechanics {
+// CheckAndAdd checks a version, and caches it if it loads.
+func (c *Cache) CheckAndAdd(files *snapshot.VersionFiles) gate.Mechanics {
 	checks, m := LoadAndCheck(files, c.isolator)
 	if m != nil {
 		c.put(files.Version.Number, m)
@@ -113,7 +113,7 @@ func LoadAndCheck(files *snapshot.VersionFiles, isolator engine.IsolatedCompiler
 	checks := gate.Mechanics{Integrity: gate.FindingOf(nil)}
 	m, err := predict.LoadIsolated(files, isolator)
 	if err == nil {
-		if err = m.Warm(); err != nil {
+		if err = m.WarmUp(); err != nil {
 			m.Close()
 		}
 	}

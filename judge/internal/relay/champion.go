@@ -15,11 +15,11 @@ import (
 // version. The record must allow them, and the job must not test each version separately. The argument seen is the number
 // of a known champion record, at which the search starts.
 func readChampion(ctx context.Context, b *blob.Bucket, model string, seen int64) (*tidemill.Champion, bool, error) {
-	rec, err := registry.ServingFrom(ctx, b, model, seen)
+	rec, err := registry.CurrentChampionFrom(ctx, b, model, seen)
 	if err != nil || rec == nil {
 		return nil, false, err
 	}
-	if !registry.TakesUpdates(rec) {
+	if !registry.AllowsLiveUpdates(rec) {
 		return rec, false, nil
 	}
 	m, err := snapshot.ReadVersionManifest(ctx, b, model, rec.Version)

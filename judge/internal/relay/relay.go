@@ -23,7 +23,7 @@ import (
 type Config struct {
 	Bucket   *blob.Bucket
 	Model    string
-	Tables   *snapshot.Cache         // cache of tables shared within the process; may be nil
+	Tables   *snapshot.TableCache    // cache of tables shared within the process; may be nil
 	Isolator engine.IsolatedCompiler // runs engines that may crash in a child process; may be nil
 	Logger   *slog.Logger
 	GapBegan func() // called when the deltas no longer reach back to the base version; may be nil
@@ -37,13 +37,13 @@ type Relay struct {
 
 	work       sync.Mutex // guards the following fields up to the mutex mu; lock it before mu
 	base       baseVersion
-	stored     *predict.Model // the loaded stored version, either the base version or an earlier one; may be nil
-	state      *predict.Model // the base version with all deltas applied; nil if it has to be loaded
-	generation uint64         // the job generation that Relay.state belongs to
-	answers    []float32      // the predictions of Relay.state for its probe rows
-	states     []liveState    // the model's recent live states, oldest first
-	unreadable int64          // the last version that newerBase could not load
-	lastErr    string         // the last error that was logged
+	stored     *predict.Model     // the loaded stored version, either the base version or an earlier one; may be nil
+	state      *predict.Model     // the base version with all deltas applied; nil if it has to be loaded
+	generation uint64             // the job generation that Relay.state belongs to
+	answers    []float32          // the predictions of Relay.state for its probe rows
+	states     []liveUpdatedModel // the model's recent live states, oldest first
+	unreadable int64              // the last version that newerBase could not load
+	lastErr    string             // the last error that was logged
 
 	mu        sync.Mutex // guards the remaining fields
 	judging   LocalJudge
@@ -104,7 +104,7 @@ func (r *Relay) Add(ctx context.Context, d *delta.Delta) {
 	defer r.work.Unlock()
 	err := r.refreshBase(ctx)
 	r.buffer(d)
-	err = errors.Join(err, r.closeGap(ctx, d), r.applyNewestDelta(ctx, d))
+	err = errors.Join(err, r.alignDeltasWithBase(ctx, d), r.applyNewestDelta(ctx, d))
 	trouble := ""
 	if err != nil && ctx.Err() == nil {
 		if trouble = err.Error(); trouble != r.lastErr {
@@ -175,7 +175,7 @@ func (r *Relay) buffer(d *delta.Delta) {
 		r.pieces = r.pieces[1:]
 	}
 	r.pieces = append(r.pieces, mergedDelta{d, r.seq, r.base.version})
-	for len(r.pieces) > 0 && bytesOf(r.pieces) > r.base.limit {
+	for len(r.pieces) > 0 && deltaRowBytes(r.pieces) > r.base.limit {
 		if delta.IsCutBetween(nil, r.pieces[0].Cut, r.base.cut) { // only replicas that still have the previous base version need this piece
 			r.pieces = r.pieces[1:]
 			continue
@@ -186,8 +186,8 @@ func (r *Relay) buffer(d *delta.Delta) {
 	r.pieces = slices.Clone(r.pieces) // the copy lets the garbage collector free the dropped pieces
 }
 
-// bytesOf returns the size of the table rows in pieces.
-func bytesOf(pieces []mergedDelta) (n int64) {
+// deltaRowBytes returns the size of the table rows in pieces.
+func deltaRowBytes(pieces []mergedDelta) (n int64) {
 	for _, p := range pieces {
 		for _, t := range p.Tables {
 			n += 8*int64(len(t.IDs)+len(t.Gone)) + 4*int64(len(t.Weights))
@@ -257,9 +257,9 @@ func (r *Relay) publishNewestDelta() {
 	}
 }
 
-// passWithheld forwards the buffered deltas if a new champion record lets them serve. Otherwise they would wait for the
+// forwardWithheldDeltas forwards the buffered deltas if a new champion record lets them serve. Otherwise they would wait for the
 // next delta, which may never come on a quiet stream.
-func (r *Relay) passWithheld(ctx context.Context) {
+func (r *Relay) forwardWithheldDeltas(ctx context.Context) {
 	if !r.changed.Load() {
 		return
 	}
@@ -288,7 +288,7 @@ func (r *Relay) loadBase(ctx context.Context) (*predict.Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !m.TakesDeltas() {
+	if !m.AcceptsDeltas() {
 		m.Close()
 		return nil, fmt.Errorf("version %d: %w", r.base.version, errIsolated)
 	}

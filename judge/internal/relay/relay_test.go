@@ -7,10 +7,10 @@ import "testing"
 // delta.
 func TestEndOfShadowWakesFollowers(t *testing.T) {
 	r := New(Config{Model: "m"})
-	r.SetJudging(LocalJudge{Shadow: 3, Wanted: true})
+	r.SetLocalJudge(LocalJudge{Shadow: 3, Wanted: true})
 	r.changed.Store(false)
 	news := r.wakeup
-	r.SetJudging(LocalJudge{Wanted: true})
+	r.SetLocalJudge(LocalJudge{Wanted: true})
 	select {
 	case <-news:
 	default:

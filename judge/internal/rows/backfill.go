@@ -31,23 +31,23 @@ const (
 type backfillDetector struct {
 	measured time.Time    // creation time of the last version that showed the topic to be live
 	previous tidemill.Cut // the cut of the last version
-	seen     tidemill.Cut // FindHistory has processed the rows before this cut
+	seen     tidemill.Cut // DetectBackfill has processed the rows before this cut
 	excess   int64        // number of old events minus number of current rows; never below 0
 }
 
-// holdsHistory reports whether a job's gate excludes old events from its evidence.
-func holdsHistory(s *tidemill.Spec) bool {
+// excludesBackfill reports whether a job's gate excludes old events from its evidence.
+func excludesBackfill(s *tidemill.Spec) bool {
 	return edition.HeldHistory.In(s.Rules) && s.Train.End == nil && s.Gate.Mode != tidemill.GateOff && s.Gate.History != tidemill.HistoryServe
 }
 
-// MeasurePresent advances the topic's current event time (Reader.Present) from the last rows that a version was trained
+// AdvanceCurrentEventTime advances the topic's current event time (Reader.Present) from the last rows that a version was trained
 // on, if these rows are recent.
-func (r *Reader) MeasurePresent(ctx context.Context, v *tidemill.Version, cut tidemill.Cut) error {
+func (r *Reader) AdvanceCurrentEventTime(ctx context.Context, v *tidemill.Version, cut tidemill.Cut) error {
 	h := &r.history
-	before := r.Pad(h.previous)
+	before := r.PadCut(h.previous)
 	h.previous = cut.Clone()
 	oldest := v.Created.Add(-liveAge - r.Spec.Label.Delay.Time - 2*r.Spec.Time.MaxOutOfOrder).UnixMilli()
-	if r.clock == nil || !holdsHistory(&r.Spec) || !r.Readable() || v.Created.Sub(h.measured) < presentEvery || v.Watermark > 0 && v.Watermark < oldest {
+	if r.clock == nil || !excludesBackfill(&r.Spec) || !r.Readable() || v.Created.Sub(h.measured) < presentEvery || v.Watermark > 0 && v.Watermark < oldest {
 		return nil
 	}
 	busiest, ranges := 0, make([]tidemill.Range, len(cut))
@@ -88,15 +88,15 @@ func (r *Reader) backfilledRows(b tidemill.Batch) (old []bool) {
 	return old
 }
 
-// FindHistory detects a backfill of old events. It counts each row of b once, and ignores the rows before the given
+// DetectBackfill detects a backfill of old events. It counts each row of b once, and ignores the rows before the given
 // offsets. It returns an event for the gate whenever old events outnumber current rows by the given threshold.
-func (r *Reader) FindHistory(b tidemill.Batch, after tidemill.Cut, least int64) (e gate.History, found bool) {
+func (r *Reader) DetectBackfill(b tidemill.Batch, after tidemill.Cut, least int64) (e gate.History, found bool) {
 	if r.Present.Time == 0 {
 		return e, false
 	}
 	h, old := &r.history, r.backfilledRows(b)
 	if len(h.seen) != r.Parts {
-		h.seen = r.Pad(h.seen)
+		h.seen = r.PadCut(h.seen)
 	}
 	if old != nil {
 		for _, bad := range r.plan.Check(b.Rows, true) { // the job does not train on bad rows

@@ -23,19 +23,19 @@ func (r *Reader) ResetBaseline(ctx context.Context, v *snapshot.VersionFiles) er
 	if err != nil {
 		return err
 	}
-	if r.Floor, err = r.CutWithin(ctx, v); err != nil {
+	if r.Floor, err = r.VersionCutCappedAtEnd(ctx, v); err != nil {
 		return err
 	}
 	r.learned = r.Floor.Clone()
 	if m != nil {
-		r.learned = r.Pad(m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins))
+		r.learned = r.PadCut(m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins))
 	}
 	if m != nil && len(m.Metrics) > 0 {
 		values, weight := m.BaselinePrediction(outputs)
-		r.Baseline = predict.NewConstant(&r.Spec, values, weight)
+		r.Baseline = predict.NewBaselineFromValues(&r.Spec, values, weight)
 		return nil
 	}
-	r.Baseline = predict.NewConstant(&r.Spec, make([]float32, outputs), 0)
+	r.Baseline = predict.NewBaselineFromValues(&r.Spec, make([]float32, outputs), 0)
 	if r.plan == nil {
 		return nil
 	}
@@ -50,7 +50,7 @@ func (r *Reader) ResetBaseline(ctx context.Context, v *snapshot.VersionFiles) er
 	}
 	var in engine.Inputs
 	for i := range batches {
-		batches[i] = r.Usable(batches[i])
+		batches[i] = r.KeepUsableRows(batches[i])
 		if err := r.plan.Labels(&in, batches[i].Rows); err != nil {
 			return err
 		}
@@ -78,7 +78,7 @@ func (r *Reader) RewindBaseline(ctx context.Context, v *snapshot.VersionFiles) e
 		_, all := m.BaselinePrediction(len(own))
 		weight *= all / float64(m.Examples)
 	}
-	r.Baseline, r.learned = predict.NewConstant(&r.Spec, own, weight), r.Floor.Clone()
+	r.Baseline, r.learned = predict.NewBaselineFromValues(&r.Spec, own, weight), r.Floor.Clone()
 	return nil
 }
 

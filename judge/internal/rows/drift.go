@@ -74,15 +74,15 @@ func (r *Reader) inputColumns() (columns []string) {
 // markSeen moves the offsets in *seen past the batch b, and reports whether b is new. A batch can repeat because rows
 // are read again when judging restarts.
 func (r *Reader) markSeen(seen *tidemill.Cut, b tidemill.Batch) bool {
-	if *seen = r.Pad(*seen); b.Range.First < (*seen)[b.Partition] {
+	if *seen = r.PadCut(*seen); b.Range.First < (*seen)[b.Partition] {
 		return false
 	}
 	(*seen)[b.Partition] = b.Range.Next
 	return true
 }
 
-// WatchInputs monitors the model's inputs for drift. b holds rows of the job's topic, before unusable ones are removed.
-func (r *Reader) WatchInputs(b tidemill.Batch) {
+// MonitorInputDrift monitors the model's inputs for drift. b holds rows of the job's topic, before unusable ones are removed.
+func (r *Reader) MonitorInputDrift(b tidemill.Batch) {
 	d := &r.drift
 	if !r.markSeen(&d.inputsSeen, b) {
 		return
@@ -91,25 +91,25 @@ func (r *Reader) WatchInputs(b tidemill.Batch) {
 		b = Select(b, func(i int) bool { return !old[i] })
 		defer b.Rows.Release()
 	}
-	rows := feature.DropRows(b.Rows, r.plan.Excluded(b.Rows))
+	rows := feature.DropRows(b.Rows, r.plan.ExcludedRows(b.Rows))
 	defer rows.Release()
 	columns := r.inputColumns()
 	early, _ := d.events.state()
-	if r.eventsTopic() != "" {
+	if r.labelJoinInputTopic() != "" {
 		columns = slices.DeleteFunc(columns, func(name string) bool { return slices.Contains(early, name) })
 	}
 	d.inputs.add(r, columns, "", r.Parts, rows, nil)
 }
 
-// WatchLabels monitors the labels of new usable rows for drift, along with the newest version's loss on each row.
-func (r *Reader) WatchLabels(b tidemill.Batch, losses []float32) {
+// MonitorLabelDrift monitors the labels of new usable rows for drift, along with the newest version's loss on each row.
+func (r *Reader) MonitorLabelDrift(b tidemill.Batch, losses []float32) {
 	if d := &r.drift; r.markSeen(&d.labelsSeen, b) {
 		d.labels.add(r, nil, r.Spec.Label.Column, r.Parts, b.Rows, losses)
 	}
 }
 
-// eventsTopic returns the topic that holds the job's rows before labels are joined to them, or "" if there is none.
-func (r *Reader) eventsTopic() string {
+// labelJoinInputTopic returns the topic that holds the job's rows before labels are joined to them, or "" if there is none.
+func (r *Reader) labelJoinInputTopic() string {
 	s := &r.Spec.Stream
 	changesRows := func(p tidemill.PipeStep) bool { return p.Kafka != nil || p.Where != "" || len(p.Columns) > 0 }
 	if s.Follow == s.Topic || slices.ContainsFunc(s.Pipes, changesRows) {
@@ -118,16 +118,16 @@ func (r *Reader) eventsTopic() string {
 	return cmp.Or(s.Events, s.Follow)
 }
 
-// watchEvents starts a goroutine that monitors the topic of not yet labelled events for input drift, until ctx ends.
-func (r *Reader) watchEvents(ctx context.Context, readers *sync.WaitGroup) {
-	if r.eventsTopic() == "" || r.End != nil {
+// startEventDriftMonitor starts a goroutine that monitors the topic of not yet labelled events for input drift, until ctx ends.
+func (r *Reader) startEventDriftMonitor(ctx context.Context, readers *sync.WaitGroup) {
+	if r.labelJoinInputTopic() == "" || r.End != nil {
 		return
 	}
 	stream, plan, columns := r.Spec.Stream, r.plan, r.inputColumns()
-	stream.Topic = r.eventsTopic()
+	stream.Topic = r.labelJoinInputTopic()
 	readers.Go(func() {
 		for wait := (retry.Backoff{First: time.Second, Most: 10 * time.Minute}); ctx.Err() == nil; wait.Wait(ctx) {
-			err := r.readEvents(ctx, &stream, plan, columns)
+			err := r.monitorEventDrift(ctx, &stream, plan, columns)
 			if ctx.Err() == nil {
 				r.cfg.Logger.Warn("events cannot be monitored for drift", "topic", stream.Topic, "err", err)
 			}
@@ -135,9 +135,9 @@ func (r *Reader) watchEvents(ctx context.Context, readers *sync.WaitGroup) {
 	})
 }
 
-// readEvents monitors a topic from its current end until reading fails. It runs concurrently with the Reader's own
+// monitorEventDrift monitors a topic from its current end until reading fails. It runs concurrently with the Reader's own
 // goroutine.
-func (r *Reader) readEvents(ctx context.Context, stream *tidemill.StreamSpec, plan *feature.Plan, columns []string) error {
+func (r *Reader) monitorEventDrift(ctx context.Context, stream *tidemill.StreamSpec, plan *feature.Plan, columns []string) error {
 	topic, err := source.OpenSpec(ctx, r.cfg.Source, stream)
 	if err != nil {
 		return err
@@ -161,7 +161,7 @@ func (r *Reader) readEvents(ctx context.Context, stream *tidemill.StreamSpec, pl
 		}
 		b := Sample(all, sampler.nextSampleRate(all.Rows.NumRows(), time.Now()))
 		all.Rows.Release()
-		rows := feature.DropRows(b.Rows, plan.Excluded(b.Rows))
+		rows := feature.DropRows(b.Rows, plan.ExcludedRows(b.Rows))
 		r.drift.events.add(r, columns, "", info.Partitions, rows, nil)
 		rows.Release()
 		b.Rows.Release()

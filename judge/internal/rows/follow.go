@@ -45,7 +45,7 @@ func (r *Reader) Follow(ctx context.Context, d NeededRows) error {
 	if err != nil {
 		return err
 	}
-	first := r.Pad(info.First)
+	first := r.PadCut(info.First)
 	if !d.Lenient && !CutCovers(d.From, first) {
 		topic.Close()
 		r.First = first
@@ -65,7 +65,7 @@ func (r *Reader) Follow(ctx context.Context, d NeededRows) error {
 		t.readers.Wait()
 		return err
 	}
-	r.watchEvents(ctx, &t.readers)
+	r.startEventDriftMonitor(ctx, &t.readers)
 	r.tail = t
 	return nil
 }
@@ -77,7 +77,7 @@ func (r *Reader) followPartitions(ctx context.Context, t *followState, topic sou
 		partitions.Wait()
 		topic.Close()
 	})
-	start, pages, err := r.ownWindows(ctx, topic, info, t.begin)
+	start, pages, err := r.restoreOwnJobWindows(ctx, topic, info, t.begin)
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (r *Reader) followPartitions(ctx context.Context, t *followState, topic sou
 		}
 		partitions.Go(func() {
 			defer reader.Close()
-			t.pump(ctx, fmt.Sprint("partition ", p), func() ([]tidemill.Batch, error) {
+			t.sendBatches(ctx, fmt.Sprint("partition ", p), func() ([]tidemill.Batch, error) {
 				b, err := reader.Next(ctx, r.cfg.Batch)
 				return []tidemill.Batch{b}, err
 			})
@@ -105,13 +105,13 @@ func (r *Reader) followMerged(ctx context.Context, t *followState) error {
 	}
 	t.readers.Go(func() {
 		defer m.close()
-		t.pump(ctx, "the merged partitions", m.next)
+		t.sendBatches(ctx, "the merged partitions", m.next)
 	})
 	return nil
 }
 
-// pump sends the batches that next returns until it fails or ctx ends.
-func (t *followState) pump(ctx context.Context, name string, next func() ([]tidemill.Batch, error)) {
+// sendBatches sends the batches that next returns until it fails or ctx ends.
+func (t *followState) sendBatches(ctx context.Context, name string, next func() ([]tidemill.Batch, error)) {
 	for {
 		batches, err := next()
 		if err != nil {
@@ -163,8 +163,10 @@ func (r *Reader) Take(b tidemill.Batch) (tidemill.Batch, error) {
 	return r.windows.Follow(t.pages[b.Partition], b)
 }
 
-// PastEnd reports whether partition p has been read up to Reader.End, the topic's end after the job's last version.
-func (r *Reader) PastEnd(p int) bool { return r.End != nil && r.tail.position[p] >= OffsetAt(r.End, p) }
+// PartitionAtEnd reports whether partition p has been read up to Reader.End, the topic's end after the job's last version.
+func (r *Reader) PartitionAtEnd(p int) bool {
+	return r.End != nil && r.tail.position[p] >= OffsetAt(r.End, p)
+}
 
 // AtEnd reports whether all partitions have been read up to Reader.End, the topic's end after the job's last version.
 func (r *Reader) AtEnd() bool { return r.End != nil && CutCovers(r.tail.position, r.End) }

@@ -23,7 +23,7 @@ const mergedRows = 4096
 type mergedReader struct {
 	topic    source.Topic
 	windows  *windowed.Plan
-	follower *follow.Follower
+	follower *follow.WindowFollower
 	pull     func() (follow.LogBatch, error, bool) // returns the follower's next piece
 	stop     func()
 	from     tidemill.Cut // rows before this cut only fill the windows, and are not returned
@@ -55,7 +55,7 @@ func (r *Reader) openMerged(ctx context.Context, job string, s *tidemill.Spec, w
 	}
 	var end tidemill.Cut
 	if bounded {
-		end = r.Pad(info.Next)
+		end = r.PadCut(info.Next)
 	}
 	w.pull, w.stop = iter.Pull2(w.follower.Read(ctx, end, mergedRows))
 	return w, nil

@@ -57,12 +57,12 @@ type Reader struct {
 	Unreadable error
 
 	cfg     Config
-	plan    *feature.Plan  // the job's feature plan; nil if the topic cannot be read
-	windows *windowed.Plan // the job's windowed columns; nil if it has none
-	length  tidemill.Cut   // lower bound on the topic's end offsets
-	learned tidemill.Cut   // Baseline has learned the rows before this cut
-	tail    *followState   // state of Follow; nil unless the reader is following
-	clock   *feature.Clock // reads the job's time column, named or inferred; nil if the job has none
+	plan    *feature.Plan            // the job's feature plan; nil if the topic cannot be read
+	windows *windowed.Plan           // the job's windowed columns; nil if it has none
+	length  tidemill.Cut             // lower bound on the topic's end offsets
+	learned tidemill.Cut             // Baseline has learned the rows before this cut
+	tail    *followState             // state of Follow; nil unless the reader is following
+	clock   *feature.EventTimeReader // reads the job's time column, named or inferred; nil if the job has none
 	drift   driftDetectors
 	history backfillDetector
 	sampler sampler
@@ -76,7 +76,7 @@ func New(cfg Config) *Reader { return &Reader{cfg: cfg} }
 func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 	r.Spec, r.Job, r.plan, r.Unreadable = v.Spec, v.Version.Job, nil, nil
 	r.Present, r.history, r.clock = gate.Present{}, backfillDetector{}, nil
-	r.Parts = max(1, len(r.OfTopic(&v.Version, &v.Spec)))
+	r.Parts = max(1, len(r.CutInJudgedTopic(&v.Version, &v.Spec)))
 	info, err := r.info(ctx)
 	if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrInvalid) {
 		r.cfg.Logger.Warn("versions cannot be judged without their topic", "topic", r.Spec.Stream.Topic, "err", err)
@@ -87,14 +87,14 @@ func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 		return err
 	}
 	r.Parts = max(r.Parts, len(info.Next))
-	r.length = r.Pad(info.Next)
-	err = foreign.HoldFiles(ctx, &r.Spec, func(ctx context.Context, sum string) ([]byte, error) {
+	r.length = r.PadCut(info.Next)
+	err = foreign.CacheSpecModels(ctx, &r.Spec, func(ctx context.Context, sum string) ([]byte, error) {
 		return snapshot.ReadGraph(ctx, r.cfg.Bucket, sum)
 	})
 	if err != nil && !retry.IsDataLoss(err) {
 		return err
 	}
-	if r.plan, r.windows, err = model.Plans(&r.Spec, info.Schema); err != nil {
+	if r.plan, r.windows, err = model.CompileFeaturesAndWindows(&r.Spec, info.Schema); err != nil {
 		r.cfg.Logger.Error("versions cannot be judged: the topic's schema no longer matches their spec", "topic", info.Name, "err", err)
 		r.plan, r.Unreadable = nil, err
 		return nil
@@ -130,7 +130,7 @@ func (r *Reader) info(ctx context.Context) (source.Info, error) {
 // TopicEnd returns the topic's present end. If the topic is gone, that is the zero cut, and the reader is no longer Readable.
 func (r *Reader) TopicEnd(ctx context.Context) (tidemill.Cut, error) {
 	if r.plan == nil {
-		return r.Pad(nil), nil
+		return r.PadCut(nil), nil
 	}
 	var info source.Info
 	err := retry.Read(ctx, r.cfg.Logger, "read the topic's end offsets", func() (err error) {
@@ -140,7 +140,7 @@ func (r *Reader) TopicEnd(ctx context.Context) (tidemill.Cut, error) {
 	if errors.Is(err, tidemill.ErrNotFound) {
 		r.plan, err = nil, nil
 	}
-	return r.Pad(info.Next), err
+	return r.PadCut(info.Next), err
 }
 
 // HasNewPartitions reports whether the topic has gained partitions beyond the r.Parts that the reader knows.
@@ -149,29 +149,29 @@ func (r *Reader) HasNewPartitions(ctx context.Context) bool {
 	return err == nil && len(info.Next) > r.Parts
 }
 
-// Pad returns a copy of cut with one offset for each of the topic's r.Parts partitions. It appends zeros or truncates
+// PadCut returns a copy of cut with one offset for each of the topic's r.Parts partitions. It appends zeros or truncates
 // as needed.
-func (r *Reader) Pad(cut tidemill.Cut) tidemill.Cut {
+func (r *Reader) PadCut(cut tidemill.Cut) tidemill.Cut {
 	out := make(tidemill.Cut, r.Parts)
 	copy(out, cut)
 	return out
 }
 
-// OfTopic returns a version's cut in the judged topic. s is the version's own spec, which may name another topic.
-func (r *Reader) OfTopic(v *tidemill.Version, s *tidemill.Spec) tidemill.Cut {
+// CutInJudgedTopic returns a version's cut in the judged topic. s is the version's own spec, which may name another topic.
+func (r *Reader) CutInJudgedTopic(v *tidemill.Version, s *tidemill.Spec) tidemill.Cut {
 	return v.Cut.OfTopic(r.Spec.Stream.Topic, s.Stream.Topic, v.Origins)
 }
 
-// CutOf returns the offsets in the judged topic up to which a version was trained, padded or truncated to the topic's
+// PaddedVersionCut returns the offsets in the judged topic up to which a version was trained, padded or truncated to the topic's
 // r.Parts partitions.
-func (r *Reader) CutOf(v *tidemill.Version, s *tidemill.Spec) tidemill.Cut {
-	return r.Pad(r.OfTopic(v, s))
+func (r *Reader) PaddedVersionCut(v *tidemill.Version, s *tidemill.Spec) tidemill.Cut {
+	return r.PadCut(r.CutInJudgedTopic(v, s))
 }
 
-// CutWithin returns the offsets up to which a version was trained, capped at the topic's end. A version may have been
+// VersionCutCappedAtEnd returns the offsets up to which a version was trained, capped at the topic's end. A version may have been
 // trained on an earlier topic of the same name, and then all future rows are new to it.
-func (r *Reader) CutWithin(ctx context.Context, v *snapshot.VersionFiles) (tidemill.Cut, error) {
-	cut := r.CutOf(&v.Version, &v.Spec)
+func (r *Reader) VersionCutCappedAtEnd(ctx context.Context, v *snapshot.VersionFiles) (tidemill.Cut, error) {
+	cut := r.PaddedVersionCut(&v.Version, &v.Spec)
 	if r.plan == nil || CutCovers(r.length, cut) {
 		return cut, nil
 	}
@@ -186,9 +186,9 @@ func (r *Reader) CutWithin(ctx context.Context, v *snapshot.VersionFiles) (tidem
 	return cut, nil
 }
 
-// Usable returns b without the rows that the job cannot train on, and without old events. It takes ownership of the
+// KeepUsableRows returns b without the rows that the job cannot train on, and without old events. It takes ownership of the
 // rows of b.
-func (r *Reader) Usable(b tidemill.Batch) tidemill.Batch {
+func (r *Reader) KeepUsableRows(b tidemill.Batch) tidemill.Batch {
 	if old := r.backfilledRows(b); old != nil {
 		defer b.Rows.Release()
 		b = Select(b, func(i int) bool { return !old[i] })
@@ -290,7 +290,7 @@ func (r *Reader) Scan(ctx context.Context, ranges []tidemill.Range, f func(tidem
 	}
 	defer topic.Close()
 	ranges = clipToRetained(ranges, &info)
-	from := r.Pad(nil)
+	from := r.PadCut(nil)
 	for p := range min(len(ranges), len(from)) {
 		from[p] = ranges[p].First
 	}
@@ -299,7 +299,7 @@ func (r *Reader) Scan(ctx context.Context, ranges []tidemill.Range, f func(tidem
 	if r.needsMergedLog(&r.Spec, r.windows) {
 		return r.scanMerged(ctx, ranges, from, f)
 	}
-	start, pages, err := r.ownWindows(ctx, topic, info, from)
+	start, pages, err := r.restoreOwnJobWindows(ctx, topic, info, from)
 	if err != nil {
 		return err
 	}

@@ -86,7 +86,7 @@ func Sample(b tidemill.Batch, share float64) tidemill.Batch {
 // rows that precede them.
 func (r *Reader) UnsampledLabels(b, sample tidemill.Batch) ([][]float32, error) {
 	b.Rows.Retain()
-	b = r.Usable(b)
+	b = r.KeepUsableRows(b)
 	defer b.Rows.Release()
 	var in engine.Inputs
 	if err := r.plan.Labels(&in, b.Rows); err != nil {

@@ -17,9 +17,9 @@ import (
 // The judge computes windowed columns as a worker does: from a job's snapshot and the rows after it. It does not use each version's own
 // windows, because a younger version would then win by its fresher windows alone.
 
-// ownWindows returns the offsets at which reading must start, and the state of the windowed aggregates there, for the
+// restoreOwnJobWindows returns the offsets at which reading must start, and the state of the windowed aggregates there, for the
 // model's own job. The state has one entry per partition, and is nil if the job has no windowed aggregates.
-func (r *Reader) ownWindows(ctx context.Context, topic source.Topic, info source.Info, from tidemill.Cut) (tidemill.Cut, []*windowed.Pages, error) {
+func (r *Reader) restoreOwnJobWindows(ctx context.Context, topic source.Topic, info source.Info, from tidemill.Cut) (tidemill.Cut, []*windowed.Pages, error) {
 	if r.windows == nil {
 		return from, nil, nil
 	}
@@ -31,7 +31,7 @@ func (r *Reader) ownWindows(ctx context.Context, topic source.Topic, info source
 }
 
 // restoreWindows prepares to compute a job's windowed aggregates for the rows that start at the given offsets.
-func (r *Reader) restoreWindows(ctx context.Context, l *follow.Log, job string, plan *windowed.Plan, from tidemill.Cut) (*follow.Follower, error) {
+func (r *Reader) restoreWindows(ctx context.Context, l *follow.Log, job string, plan *windowed.Plan, from tidemill.Cut) (*follow.WindowFollower, error) {
 	f, err := l.RestoreFollower(ctx, plan, follow.Start{Store: r.cfg.Bucket, Job: job, At: from})
 	if err == nil && f.Incomplete {
 		r.cfg.Logger.Warn("retention has dropped rows that windowed aggregates may need", "topic", l.Info.Name)
@@ -41,8 +41,8 @@ func (r *Reader) restoreWindows(ctx context.Context, l *follow.Log, job string, 
 
 // OtherJobWindows computes the windowed columns of another job on the same topic. The zero value is ready to use.
 type OtherJobWindows struct {
-	follower *follow.Follower // nil until the first batch
-	merged   *mergedReader    // used instead of the per-partition state if the job reads the topic as one log
+	follower *follow.WindowFollower // nil until the first batch
+	merged   *mergedReader          // used instead of the per-partition state if the job reads the topic as one log
 }
 
 // Close stops reading the topic and resets w.
@@ -70,7 +70,7 @@ func (w *OtherJobWindows) Apply(ctx context.Context, r *Reader, m *predict.Model
 	var fields []arrow.Field
 	var columns []arrow.Array
 	for i, f := range b.Rows.Schema().Fields() {
-		if m.InStream(f.Name) {
+		if m.TopicHasColumn(f.Name) {
 			fields, columns = append(fields, f), append(columns, b.Rows.Column(i))
 		}
 	}
@@ -81,7 +81,7 @@ func (w *OtherJobWindows) Apply(ctx context.Context, r *Reader, m *predict.Model
 func (w *OtherJobWindows) applyMerged(ctx context.Context, r *Reader, m *predict.Model, from tidemill.Cut, b tidemill.Batch) (_ tidemill.Batch, err error) {
 	if w.merged == nil || w.merged.from[b.Partition] > b.Range.First {
 		w.Close()
-		from = r.Pad(from)
+		from = r.PadCut(from)
 		from[b.Partition] = min(from[b.Partition], b.Range.First)
 		if w.merged, err = r.openMerged(ctx, m.Version().Job, m.Spec(), m.WindowPlan(), from, false); err != nil {
 			return b, err
@@ -121,9 +121,9 @@ func (w *OtherJobWindows) catchUp(ctx context.Context, r *Reader, m *predict.Mod
 	defer topic.Close()
 	l := follow.NewLog(topic, info, m.Spec())
 	if w.follower == nil || w.follower.Next[p] > to {
-		w.follower, err = r.restoreWindows(ctx, l, m.Version().Job, m.WindowPlan(), r.Pad(from))
+		w.follower, err = r.restoreWindows(ctx, l, m.Version().Job, m.WindowPlan(), r.PadCut(from))
 	} else {
-		err = w.follower.Resume(ctx, l, follow.Start{At: r.Pad(from)})
+		err = w.follower.Resume(ctx, l, follow.Start{At: r.PadCut(from)})
 	}
 	if err != nil {
 		return err

@@ -28,7 +28,7 @@ func TestProcesses(t *testing.T) {
 	for _, c := range cuts {
 		t.Run("cut off "+c.name, func(t *testing.T) {
 			if c.long {
-				testrun.OnlyLong(t, "each cut takes half a minute")
+				testrun.SkipUnlessLong(t, "each cut takes half a minute")
 			}
 			testCut(t, c.far, c.how)
 		})

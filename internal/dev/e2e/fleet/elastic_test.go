@@ -16,7 +16,7 @@ import (
 // testElastic lets parameter servers and workers join a running job and leave it on SIGTERM. The job must never rewind,
 // only the shards that the placement reassigns may move, and the result must equal that of one process.
 func testElastic(t *testing.T) {
-	testrun.OnlyLong(t, "it starts and stops many processes")
+	testrun.SkipUnlessLong(t, "it starts and stops many processes")
 	file, rows := powerRows(t, 0, everything)
 	const topic, partitions, job = "power", 4, "power"
 	edits := fullRounds(partitions, "every: 250 rows", "every: 2000 rows")

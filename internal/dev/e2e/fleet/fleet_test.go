@@ -27,7 +27,7 @@ import (
 )
 
 // program is the command under test.
-var program = proctest.Program{Package: "github.com/tidemill/tidemill/cmd/tidemill"}
+var program = proctest.SharedBinary{Package: "github.com/tidemill/tidemill/cmd/tidemill"}
 
 func TestMain(m *testing.M) {
 	testrun.ReduceTestCost()
@@ -61,7 +61,7 @@ type member struct {
 }
 
 // ports holds the addresses of a node whose traffic passes through the fault-injecting network.
-type ports struct{ rpc, gossip, stream faultnet.Port }
+type ports struct{ rpc, gossip, stream faultnet.ForwardedPort }
 
 // newFleet returns a fleet without nodes. It runs the executable that TIDEMILL_TEST_PROGRAM names, or else builds one.
 func newFleet(t *testing.T) *fleet {

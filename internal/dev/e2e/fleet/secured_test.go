@@ -16,7 +16,7 @@ import (
 // train to the same bits as one process without TLS. Meanwhile a worker is killed, and all certificates are rotated to
 // another authority just by replacing files. Calls that a role or user is not allowed to make must be refused.
 func testCertificates(t *testing.T) {
-	testrun.OnlyLong(t, "it runs seven processes through a change of certificates")
+	testrun.SkipUnlessLong(t, "it runs seven processes through a change of certificates")
 	file, rows := powerRows(t, 0, 2500)
 	plain := newFleet(t)
 	plain.start("stream")

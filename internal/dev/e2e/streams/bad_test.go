@@ -83,7 +83,7 @@ func TestBadRowsArePutAside(t *testing.T) {
 		t.Run(fmt.Sprintf("batch %d", batch), func(t *testing.T) {
 			s := e2e.Start(t, t.TempDir(), node.Config{})
 			fillBad(s, 2, n, labels, numbers)
-			s.Submit(e2e.Parse(t, fmt.Appendf(nil, badJob, batch, 100), e2e.FewVersions))
+			s.Submit(e2e.Parse(t, fmt.Appendf(nil, badJob, batch, 100), e2e.OnlyFirstAndLastVersions))
 			st := s.Finish("bad")
 			if st.Examples != int64(n-len(bad)) || st.Progress.Examples != st.Examples || st.Cut.Rows() != n || st.BadRows != int64(len(bad)) {
 				t.Errorf("%d examples, %d judged, cut %v, %d bad rows", st.Examples, st.Progress.Examples, st.Cut, st.BadRows)

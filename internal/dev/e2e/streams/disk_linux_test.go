@@ -36,7 +36,7 @@ func smallDisk(t *testing.T, bytes int) string {
 // An endless topic is stored on a disk that is smaller than the stream's limit. Old rows are deleted and training
 // continues. The node can restart even after another program has filled the disk completely.
 func TestDiskSmallerThanTheStream(t *testing.T) {
-	testrun.OnlyLong(t, "it trains four million rows")
+	testrun.SkipUnlessLong(t, "it trains four million rows")
 	disk := smallDisk(t, 48<<20)
 	dir := filepath.Join(disk, "node")
 	s := e2e.Start(t, dir, node.Config{})

@@ -290,14 +290,14 @@ func TestValuesAtEveryEntrance(t *testing.T) {
 	topics := s.fill(awkwardEvents())
 	for topic, k := range topics {
 		s.Submit(e2e.Parse(t, fmt.Appendf(nil, awkwardJob, "of_"+topic, topic, awkwardWindow, ", {name: many, column: often, log1p: true}"), func(sp *tidemill.Spec) {
-			e2e.FewVersions(sp)
+			e2e.OnlyFirstAndLastVersions(sp)
 			sp.Stream.Kafka = k
 		}))
 	}
-	s.Submit(e2e.Parse(t, fmt.Appendf(nil, awkwardJob, "plain", "csv", "", ""), e2e.FewVersions))
+	s.Submit(e2e.Parse(t, fmt.Appendf(nil, awkwardJob, "plain", "csv", "", ""), e2e.OnlyFirstAndLastVersions))
 	s.Produce("instants", 1, []byte(strings.ReplaceAll(asCSV(awkwardEvents()...), ":00,", ":00+09:00,")))
-	s.Submit(e2e.Parse(t, fmt.Appendf(nil, awkwardJob, "plain_instants", "instants", "", ""), e2e.FewVersions))
-	s.Submit(e2e.Parse(t, fmt.Appendf(nil, awkwardJob, "of_instants", "instants", awkwardWindow, ", {name: many, column: often, log1p: true}"), e2e.FewVersions))
+	s.Submit(e2e.Parse(t, fmt.Appendf(nil, awkwardJob, "plain_instants", "instants", "", ""), e2e.OnlyFirstAndLastVersions))
+	s.Submit(e2e.Parse(t, fmt.Appendf(nil, awkwardJob, "of_instants", "instants", awkwardWindow, ", {name: many, column: often, log1p: true}"), e2e.OnlyFirstAndLastVersions))
 	want := s.Finish("of_csv")
 	for topic := range topics {
 		if got := s.Finish("of_" + topic); got.Digest != want.Digest || got.Examples != 240 {

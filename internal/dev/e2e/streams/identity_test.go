@@ -38,7 +38,7 @@ func TestEmptyStreamAtTheOldAddress(t *testing.T) {
 
 	cfg.RPC = stream.Info().RPC
 	e2e.StartWithoutWaiting(t, right, cfg)
-	others.AwaitLead()
+	others.AwaitLeadership()
 	others.Until("the job is there", func() bool {
 		sctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()

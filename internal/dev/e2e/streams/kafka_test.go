@@ -88,7 +88,7 @@ func TestKafka(t *testing.T) {
 		return func(s *tidemill.Spec) {
 			s.Model, s.Stream.Kafka = name, k
 			s.Train.Snapshot.Rows = 100
-			e2e.FewVersions(s)
+			e2e.OnlyFirstAndLastVersions(s)
 			if k != nil {
 				s.Stream.Topic, k.Brokers = name, c.ListenAddrs()
 			}

@@ -24,7 +24,7 @@ func TestOutsideStream(t *testing.T) {
 			cfg.StreamURL = b.URL()
 		}
 		s := e2e.Start(t, t.TempDir(), cfg)
-		doc := e2e.Parse(t, yaml, e2e.FewVersions)
+		doc := e2e.Parse(t, yaml, e2e.OnlyFirstAndLastVersions)
 		s.Produce(doc.Spec.Stream.Topic, 2, csv)
 		s.Submit(doc)
 		st := s.Finish(doc.Spec.Model)

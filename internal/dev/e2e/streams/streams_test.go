@@ -57,7 +57,7 @@ func TestNATSCluster(t *testing.T) {
 	yaml, text := e2e.PowerExample(t, rows)
 	own := e2e.Start(t, t.TempDir(), node.Config{})
 	own.Produce("power", partitions, text)
-	own.Submit(e2e.Parse(t, yaml, e2e.FewVersions))
+	own.Submit(e2e.Parse(t, yaml, e2e.OnlyFirstAndLastVersions))
 	want := own.Finish("power")
 	own.Stop()
 
@@ -215,7 +215,7 @@ func TestKafkaVersions(t *testing.T) {
 	yaml, text := e2e.PowerExample(t, rows)
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	s.Produce("power", partitions, text)
-	s.Submit(e2e.Parse(t, yaml, e2e.FewVersions))
+	s.Submit(e2e.Parse(t, yaml, e2e.OnlyFirstAndLastVersions))
 	want := s.Finish("power")
 	upgraded := kversion.V3_5_0() // a new broker whose inter.broker.protocol.version predates topic ids
 	upgraded.SetMaxKeyVersion(int16(kmsg.Metadata), 9)
@@ -244,7 +244,7 @@ func TestKafkaVersions(t *testing.T) {
 				add(t, s.Ctx, to, "power", fmt.Sprint(at), partitions, e2e.Lines(text, at, at+100))
 			}
 			s.Submit(e2e.Parse(t, yaml, func(sp *tidemill.Spec) {
-				e2e.FewVersions(sp)
+				e2e.OnlyFirstAndLastVersions(sp)
 				sp.Model, sp.Stream.Kafka = job, brokers
 			}))
 			s.Until("a quarter of the rows", func() bool { return s.Status(job).Examples >= rows/4 })

@@ -98,7 +98,7 @@ func TestAutoSameDigest(t *testing.T) {
 			s = e2e.Start(t, t.TempDir(), node.Config{Slots: 4})
 			s.Produce("columns", partitions, csv)
 			doc := job(777)
-			e2e.FewVersions(doc.Spec)
+			e2e.OnlyFirstAndLastVersions(doc.Spec)
 			s.Submit(doc)
 			check("slots 4, every 777", s.Finish("auto"))
 			s.Stop()
@@ -158,7 +158,7 @@ func TestAutoStale(t *testing.T) {
 			s := e2e.Start(t, t.TempDir(), node.Config{Slots: 4})
 			s.Produce("columns", 4, csv)
 			s.Submit(e2e.Parse(t, fmt.Appendf(nil, autoJob, "stale", "column: amount, type: regression"), func(s *tidemill.Spec) {
-				e2e.FewVersions(s)
+				e2e.OnlyFirstAndLastVersions(s)
 				s.Train.Staleness = staleness
 			}))
 			st := s.Finish("stale")

@@ -94,7 +94,7 @@ func saved(s *e2e.System, job string, examples, bad int64) []string {
 // predictAt returns the predictions of a snapshot.
 func predictAt(s *e2e.System, m *snapshot.Manifest, rows arrow.RecordBatch) []float32 {
 	s.T.Helper()
-	files, err := snapshot.Export(s.Ctx, s.Bucket(), m)
+	files, err := snapshot.ExportVersion(s.Ctx, s.Bucket(), m)
 	if err != nil {
 		s.T.Fatal(err)
 	}
@@ -294,7 +294,7 @@ func TestLimitsOfNewClasses(t *testing.T) {
 	for job, label := range map[string]string{"full": ", max_classes: 9", "closed": ", classes: [laptop, phone, tablet, tv]"} {
 		s.Command(job, jobs.VerbFinish, nil)
 		from := fmt.Sprintf("%s/%d", job, s.Finish(job).Snapshot)
-		if _, err := s.SubmitFrom(deviceJob(t, job, label, rest), from, false); err != nil {
+		if _, err := s.SubmitWarmStart(deviceJob(t, job, label, rest), from, false); err != nil {
 			t.Fatal(err)
 		}
 	}

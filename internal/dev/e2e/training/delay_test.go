@@ -48,7 +48,7 @@ func TestLabelDelayIsReproducible(t *testing.T) {
 	submit := func(model, topic, delay, rest string) {
 		doc := delayedJob(t, model, topic, delay, rest, nil)
 		if !slices.Contains(rebuilt, model) {
-			e2e.FewVersions(doc.Spec)
+			e2e.OnlyFirstAndLastVersions(doc.Spec)
 		}
 		s.Submit(doc)
 	}
@@ -82,7 +82,7 @@ func TestWarmStartChangesTheDelay(t *testing.T) {
 	for i, delay := range []string{"0", "1m0s", "50 rows", "0"} {
 		name := fmt.Sprint("m", i)
 		byShop(s, "pay", name, 1, e2e.Lines(text, i*each, (i+1)*each))
-		st, err := s.SubmitFrom(delayedJob(t, name, "pay", delay, cardWindows, e2e.FewVersions), from, false)
+		st, err := s.SubmitWarmStart(delayedJob(t, name, "pay", delay, cardWindows, e2e.OnlyFirstAndLastVersions), from, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -160,7 +160,7 @@ func TestDelayInfersTheTimeColumn(t *testing.T) {
 	}
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	s.Produce("pay", 1, text)
-	s.Submit(delayedJob(t, "m", "pay", "10s", "", e2e.FewVersions))
+	s.Submit(delayedJob(t, "m", "pay", "10s", "", e2e.OnlyFirstAndLastVersions))
 	if yaml, err := s.Jobs().Spec(s.Ctx, "m"); err != nil || !strings.Contains(yaml, "time: {column: created_at}") {
 		t.Errorf("%v\n%s", err, yaml)
 	}

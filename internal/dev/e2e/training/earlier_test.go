@@ -55,7 +55,7 @@ func TestEarlierLabels(t *testing.T) {
 		"rows":   "stream: {topic: levels}\nlabel: {column: level, delay: 0}",
 		"joined": "stream: {topic: levels, follow: events}\nlabel: {column: level, delay: 1h}\nseries: off\ncolumns: [{name: load_1d, mean: load, within: 1d}]",
 	} {
-		s.Submit(e2e.Parse(t, fmt.Appendf(nil, "model: %s\n%s\ntime: {column: ts}\ntrain: {until_end: true}\ngate: {mode: \"off\"}\n", name, keys), e2e.FewVersions))
+		s.Submit(e2e.Parse(t, fmt.Appendf(nil, "model: %s\n%s\ntime: {column: ts}\ntrain: {until_end: true}\ngate: {mode: \"off\"}\n", name, keys), e2e.OnlyFirstAndLastVersions))
 		choice := s.Finish(name).Choice
 		reads := slices.ContainsFunc(choice.Columns, func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsEarlier })
 		advises := strings.Contains(strings.Join(choice.Notes, " "), "state in label.delay")
@@ -66,7 +66,7 @@ func TestEarlierLabels(t *testing.T) {
 
 	// A warm start that keeps the earlier labels as inputs must also keep the label delay.
 	s.Command("joined", "savepoint", map[string]string{"label": "end"})
-	_, err := s.SubmitFrom(e2e.Parse(t, []byte("model: next\nstream: {topic: levels}\nlabel: {column: level}\n"), nil), "joined/end", false)
+	_, err := s.SubmitWarmStart(e2e.Parse(t, []byte("model: next\nstream: {topic: levels}\nlabel: {column: level}\n"), nil), "joined/end", false)
 	if err == nil || !strings.Contains(err.Error(), "add label.delay") {
 		t.Errorf("a warm start without a delay: %v", err)
 	}

@@ -47,7 +47,7 @@ func TestFromSavepointSameDigest(t *testing.T) {
 			job := func(end int64, model string, shards int) *spec.Document {
 				return e2e.Parse(t, yaml, func(sp *tidemill.Spec) {
 					change(sp)
-					e2e.FewVersions(sp)
+					e2e.OnlyFirstAndLastVersions(sp)
 					sp.Model, sp.Shards = model, shards
 					sp.Train.Snapshot.Rows = 300
 					sp.Train.End = tidemill.Cut{end, end}
@@ -74,7 +74,7 @@ func TestFromSavepointSameDigest(t *testing.T) {
 				model, from string
 				shards      int
 			}{{"next", "half/middle", 64}, {"half", "middle", 64}, {"other-v", "half/middle", 7}} {
-				st, err := s.SubmitFrom(job(e2e.PowerRows/2, c.model, c.shards), c.from, false)
+				st, err := s.SubmitWarmStart(job(e2e.PowerRows/2, c.model, c.shards), c.from, false)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -114,7 +114,7 @@ func TestFromIntoAChangedSpec(t *testing.T) {
 	}
 	refused := func(what string, from string, yes bool, f func(*tidemill.Spec), want ...string) {
 		t.Helper()
-		_, err := s.SubmitFrom(changed(f), from, yes)
+		_, err := s.SubmitWarmStart(changed(f), from, yes)
 		if err == nil {
 			t.Fatalf("%s: accepted", what)
 		}
@@ -133,7 +133,7 @@ func TestFromIntoAChangedSpec(t *testing.T) {
 	if _, err := s.Jobs().Status(s.Ctx, "changed"); !errors.Is(err, tidemill.ErrNotFound) {
 		t.Fatalf("what was refused left a job behind: %v", err)
 	}
-	st, err := s.SubmitFrom(changed(func(sp *tidemill.Spec) {
+	st, err := s.SubmitWarmStart(changed(func(sp *tidemill.Spec) {
 		// Rename price to price2, drop a numeric feature, change the optimizer, turn off averaging, and allow
 		// staleness.
 		sp.Features[0].Name = "price2"
@@ -159,7 +159,7 @@ func TestFromIntoAChangedSpec(t *testing.T) {
 	// The job records retired features, because price with other bucket edges would otherwise reuse its old parameter
 	// rows.
 	s.Command("changed", jobs.VerbSavepoint, map[string]string{"label": "later", "by": "ann"})
-	_, err = s.SubmitFrom(changed(func(sp *tidemill.Spec) {
+	_, err = s.SubmitWarmStart(changed(func(sp *tidemill.Spec) {
 		sp.Model = "again"
 		sp.Features[0].Bucketize.Geometric = []float64{0.01, 0.3, 20}
 	}), "changed/later", true)
@@ -168,22 +168,22 @@ func TestFromIntoAChangedSpec(t *testing.T) {
 	}
 	// A warm start can reuse the name of a finished job, but not the name of a running job.
 	forever := changed(func(sp *tidemill.Spec) { sp.Model = "power"; sp.Train.UntilEnd = false })
-	if _, err := s.SubmitFrom(forever, "middle", true); err != nil {
+	if _, err := s.SubmitWarmStart(forever, "middle", true); err != nil {
 		t.Fatal(err)
 	}
 	s.Until("the job trains", func() bool { return s.Status("power").Examples == 1000 })
-	if _, err := s.SubmitFrom(forever, "middle", true); !errors.Is(err, tidemill.ErrExists) {
+	if _, err := s.SubmitWarmStart(forever, "middle", true); !errors.Is(err, tidemill.ErrExists) {
 		t.Errorf("a second one: %v", err)
 	}
 	// A warm start on another topic is allowed only if the spec states where to start reading.
 	s.Produce("power2", 1, csv)
-	_, err = s.SubmitFrom(e2e.Parse(t, []byte(strings.Replace(string(yaml), ", from: earliest", "", 1)), func(sp *tidemill.Spec) {
+	_, err = s.SubmitWarmStart(e2e.Parse(t, []byte(strings.Replace(string(yaml), ", from: earliest", "", 1)), func(sp *tidemill.Spec) {
 		sp.Model, sp.Stream.Topic = "elsewhere", "power2"
 	}), "power/middle", false)
 	if err == nil || !strings.Contains(err.Error(), "say with stream.from where to begin") {
 		t.Errorf("another stream: %v", err)
 	}
-	st, err = s.SubmitFrom(changed(func(sp *tidemill.Spec) { sp.Model, sp.Stream.Topic = "elsewhere", "power2" }), "power/middle", false)
+	st, err = s.SubmitWarmStart(changed(func(sp *tidemill.Spec) { sp.Model, sp.Stream.Topic = "elsewhere", "power2" }), "power/middle", false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -202,7 +202,7 @@ func TestFromFullTables(t *testing.T) {
 		full(sp)
 		sp.Train.End = tidemill.Cut{200}
 	}), "full")
-	_, err := s.SubmitFrom(e2e.Parse(t, yaml, func(sp *tidemill.Spec) {
+	_, err := s.SubmitWarmStart(e2e.Parse(t, yaml, func(sp *tidemill.Spec) {
 		full(sp)
 		sp.Model, sp.Architecture = "other", tidemill.Architecture{Kind: tidemill.WideDeep, Dim: 2, Hidden: []int{4}, InitScale: 0.01, Loss: "logistic"}
 	}), "power/full", true)

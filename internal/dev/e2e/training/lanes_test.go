@@ -77,10 +77,10 @@ func TestManyPartitionsGiveTheDigestOfOne(t *testing.T) {
 		"windows":  shopWindows,
 		"auto":     "train: {until_end: true}\n",
 	} {
-		s.Submit(shopJob(t, name+"1", "one", rest, e2e.FewVersions))
+		s.Submit(shopJob(t, name+"1", "one", rest, e2e.OnlyFirstAndLastVersions))
 		doc := shopJob(t, name, "many", rest, nil)
 		if name != "shared" { // that job is rebuilt below
-			e2e.FewVersions(doc.Spec)
+			e2e.OnlyFirstAndLastVersions(doc.Spec)
 		}
 		s.Submit(doc)
 		one, many := s.Finish(name+"1"), s.Finish(name)
@@ -151,7 +151,7 @@ func TestWindowsOverAnotherKey(t *testing.T) {
 		}
 	}
 	for model, topic := range map[string]string{"served": "log", "served-table": "table"} {
-		s.Submit(shopJob(t, model, topic, map[string]string{"log": countsByCard, "table": countedFeatures}[topic]+"gate: {mode: 'off'}\n", e2e.FewVersions))
+		s.Submit(shopJob(t, model, topic, map[string]string{"log": countsByCard, "table": countedFeatures}[topic]+"gate: {mode: 'off'}\n", e2e.OnlyFirstAndLastVersions))
 		champion := s.Finish(model).Champion
 		s.Until(model+" serves", func() bool { return s.Serving().Live(model) == champion })
 	}
@@ -173,12 +173,12 @@ func TestLanesShareWindows(t *testing.T) {
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	byShop(s, "log", "0", 4, text)
 	byShop(s, "table", "0", 4, table)
-	s.Submit(shopJob(t, "one", "log", countsByCard+"train: {lanes: 1, max_bad_rows: 100}\n", e2e.FewVersions))
+	s.Submit(shopJob(t, "one", "log", countsByCard+"train: {lanes: 1, max_bad_rows: 100}\n", e2e.OnlyFirstAndLastVersions))
 	s.Finish("one")
 	const train = "train: {lanes: 8, round: 64, first_batch: 64, max_bad_rows: 100}\n"
 	for name, offsets := range map[string][]int64{"whole": nil, "middle": {60, 20, 20, 20}} {
 		from := func(spec *tidemill.Spec) {
-			e2e.FewVersions(spec)
+			e2e.OnlyFirstAndLastVersions(spec)
 			if offsets != nil {
 				spec.Stream.From, spec.Stream.Offsets = "", offsets
 			}
@@ -205,7 +205,7 @@ func TestLanesAreOneBatchWithinRounding(t *testing.T) {
 	losses := map[string]float64{}
 	for name, train := range map[string]string{"one": "lanes: 1, round: 64", "eight": "lanes: 8, batch: 8", "stale": "lanes: 8, batch: 8, staleness: 2", "free": "lanes: 8, batch: 8, staleness: -1"} {
 		s.Submit(shopJob(t, name, "t", shopFeatures+"architecture: {kind: logistic}\ntrain: {"+train+"}\n", func(s *tidemill.Spec) {
-			e2e.FewVersions(s)
+			e2e.OnlyFirstAndLastVersions(s)
 			s.Train.FirstBatch, s.Train.Round = 64, 64
 		}))
 		losses[name] = s.Finish(name).Progress.Loss
@@ -244,13 +244,13 @@ func TestTopicGainsPartitionsUnderAWindow(t *testing.T) {
 	// The windowed counts do not depend on the order of rows, so their stored state must equal that of a job on one
 	// partition.
 	byShop(s, "one", "0", 1, text)
-	s.Submit(shopJob(t, "one", "one", countsByCard, e2e.FewVersions))
+	s.Submit(shopJob(t, "one", "one", countsByCard, e2e.OnlyFirstAndLastVersions))
 	s.Finish("one")
 	if got, want := pagesOf(t, s, "m"), pagesOf(t, s, "one"); len(want) < 100 || !maps.Equal(got, want) {
 		t.Errorf("%d pages, which differ from the %d of one partition", len(got), len(want))
 	}
 	// A new job that reads the enlarged topic as a backlog must learn the same model as the job on one partition.
-	s.Submit(shopJob(t, "grown", "t", countsByCard, e2e.FewVersions))
+	s.Submit(shopJob(t, "grown", "t", countsByCard, e2e.OnlyFirstAndLastVersions))
 	if grown, one := s.Finish("grown"), s.Status("one"); grown.Digest != one.Digest {
 		t.Errorf("digest %s; in one partition %s", grown.Digest, one.Digest)
 	}
@@ -261,7 +261,7 @@ func TestDeadLettersOfLanesNameRealOffsets(t *testing.T) {
 	text := shopData(testrun.Seed(t), rows, every)
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	s.Produce("t", 6, text)
-	s.Submit(shopJob(t, "m", "t", shopFeatures+"architecture: {kind: logistic}\ntrain: {lanes: 4, round: 12, first_batch: 12}\n", e2e.FewVersions))
+	s.Submit(shopJob(t, "m", "t", shopFeatures+"architecture: {kind: logistic}\ntrain: {lanes: 4, round: 12, first_batch: 12}\n", e2e.OnlyFirstAndLastVersions))
 	s.Finish("m")
 	var got, want []int64
 	for _, l := range s.AwaitDeadLetters("m") {

@@ -69,7 +69,7 @@ func TestRebuildVersions(t *testing.T) {
 	}
 
 	// Rebuild a job that started from another job's snapshot.
-	_, err = s.SubmitFrom(e2e.Parse(t, yaml, func(sp *tidemill.Spec) {
+	_, err = s.SubmitWarmStart(e2e.Parse(t, yaml, func(sp *tidemill.Spec) {
 		*sp = *doc.Spec
 		sp.Model, sp.Stream.Offsets, sp.Train.End = "next", nil, nil
 		sp.Optimizer.Sparse = tidemill.OptimizerChoice{Kind: tidemill.Adagrad}
@@ -193,7 +193,7 @@ func TestRebuildAfterCollection(t *testing.T) {
 		sp.Train.Snapshot.Rows, sp.Train.Snapshot.Keep, sp.Gate.Mode, sp.Train.Batch = 100, 1, tidemill.GateOff, 4
 	}))
 	s.Finish("power")
-	collector, err := snapshot.NewCollector(s.Bucket(), "power", "test")
+	collector, err := snapshot.NewGarbageCollector(s.Bucket(), "power", "test")
 	if err != nil {
 		t.Fatal(err)
 	}

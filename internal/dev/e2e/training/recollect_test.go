@@ -50,18 +50,18 @@ func warmStartWindows(t *testing.T, from, to string) {
 	check := func(name string, change func(*tidemill.Spec)) {
 		t.Helper()
 		doc := e2e.Parse(t, fmt.Appendf(nil, fraudJob, name, "fraud"), change)
-		e2e.FewVersions(doc.Spec)
+		e2e.OnlyFirstAndLastVersions(doc.Spec)
 		doc.Spec.Train.Order = to
-		if _, err := s.SubmitFrom(doc, "first/first", true); err != nil {
+		if _, err := s.SubmitWarmStart(doc, "first/first", true); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 		s.Finish(name)
 		schema := e2e.Payments
-		_, plan, err := model.Plans(doc.Spec, schema)
+		_, plan, err := model.CompileFeaturesAndWindows(doc.Spec, schema)
 		if err != nil {
 			t.Fatal(err)
 		}
-		past, err := follow.ReadPast(s.Ctx, s.Bucket(), name, plan, to == tidemill.OrderTime, nil)
+		past, err := follow.ReadWindowsFromSnapshot(s.Ctx, s.Bucket(), name, plan, to == tidemill.OrderTime, nil)
 		if err != nil || past == nil {
 			t.Fatalf("%s: %v, %v", name, past, err)
 		}

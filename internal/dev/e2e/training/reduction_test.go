@@ -22,7 +22,7 @@ func TestReduction(t *testing.T) {
 		lr               float64
 	}{{"plain", "", 0.25}, {"mean", "reduction: mean, ", 0.25}, {"sum", "reduction: sum, ", 0.25 / 8}, {"larger", "reduction: sum, ", 0.25}} {
 		yaml := fmt.Sprintf("model: %s\n"+job, c.model, "", c.lr)
-		s.Submit(e2e.Parse(t, []byte(strings.Replace(yaml, "batch: 8, ", "batch: 8, first_batch: 8, "+c.reduction, 1)), e2e.FewVersions))
+		s.Submit(e2e.Parse(t, []byte(strings.Replace(yaml, "batch: 8, ", "batch: 8, first_batch: 8, "+c.reduction, 1)), e2e.OnlyFirstAndLastVersions))
 		st := s.Finish(c.model)
 		if st.Examples != rows {
 			t.Fatalf("%s: %d examples", c.model, st.Examples)

@@ -287,7 +287,7 @@ func TestSamePages(t *testing.T) {
 		s := e2e.Start(t, t.TempDir(), node.Config{Slots: c.slots})
 		fill(s, "fraud", logs)
 		s.Submit(e2e.Parse(t, fmt.Appendf(nil, fraudJob, "fraud", "fraud"), func(sp *tidemill.Spec) {
-			e2e.FewVersions(sp)
+			e2e.OnlyFirstAndLastVersions(sp)
 			sp.Train.Batch, sp.Train.FirstBatch, sp.Train.Staleness, sp.Train.Order = c.batch, c.batch, c.staleness, c.order
 		}))
 		if st := s.Finish("fraud"); st.Examples != 3*n {
@@ -300,7 +300,7 @@ func TestSamePages(t *testing.T) {
 		if len(got) < 100 || !reflect.DeepEqual(got, want[c.order]) {
 			t.Errorf("%+v: %d pages, want the %d of the first run", c, len(got), len(want[c.order]))
 		}
-		past, err := follow.ReadPast(context.Background(), s.Bucket(), "fraud", compiledPlan(t), c.order != tidemill.OrderOff, nil)
+		past, err := follow.ReadWindowsFromSnapshot(context.Background(), s.Bucket(), "fraud", compiledPlan(t), c.order != tidemill.OrderOff, nil)
 		if err != nil || past == nil || past.Cut.Rows() != 3*n {
 			t.Errorf("%+v: %+v, %v", c, past, err)
 		}
@@ -340,7 +340,7 @@ func TestRecalled(t *testing.T) {
 			logs = append(logs, e2e.RandomPayments(r, p, 6000))
 		}
 		fill(s, topic, logs)
-		doc := e2e.Parse(t, fmt.Appendf(nil, "{model: %s, stream: {topic: %s}, label: {column: fraud}, train: {until_end: true}}", topic, topic), e2e.FewVersions)
+		doc := e2e.Parse(t, fmt.Appendf(nil, "{model: %s, stream: {topic: %s}, label: {column: fraud}, train: {until_end: true}}", topic, topic), e2e.OnlyFirstAndLastVersions)
 		if topic == "apart" {
 			doc.Change(unordered)
 		}
@@ -359,7 +359,7 @@ func TestRecalled(t *testing.T) {
 		s.Finish(topic)
 	}
 	// A warm start from this job inherits its windowed aggregates.
-	again := e2e.Parse(t, []byte("{model: again, stream: {topic: together}, label: {column: fraud}, train: {until_end: true}}"), e2e.FewVersions)
+	again := e2e.Parse(t, []byte("{model: again, stream: {topic: together}, label: {column: fraud}, train: {until_end: true}}"), e2e.OnlyFirstAndLastVersions)
 	if _, err := s.Jobs().SubmitFrom(s.Ctx, again, jobs.From{Name: fmt.Sprintf("together/%d", s.Status("together").Snapshot)}); err != nil || !again.Spec.Remembers() {
 		t.Errorf("%v: %+v", err, again.Spec.Columns)
 	}
@@ -409,7 +409,7 @@ gate: {mode: "off"}
 			if kind == "auto" {
 				text = []byte(strings.ReplaceAll(string(text), ", standardize: false", ""))
 			}
-			s.Submit(e2e.Parse(t, text, e2e.FewVersions))
+			s.Submit(e2e.Parse(t, text, e2e.OnlyFirstAndLastVersions))
 		}
 		a, b := s.Finish(kind+"-log"), s.Finish(kind+"-table")
 		if a.Examples != 1000 || a.Progress != b.Progress {

@@ -30,7 +30,7 @@ func TestSameDigest(t *testing.T) {
 				defer s.Stop()
 				s.Produce("power", partitions, csv)
 				doc := job(every)
-				e2e.FewVersions(doc.Spec)
+				e2e.OnlyFirstAndLastVersions(doc.Spec)
 				s.Submit(doc)
 				return s.Finish("power")
 			}
@@ -59,7 +59,7 @@ func TestSameDigestWithManyPartitions(t *testing.T) {
 		s := e2e.Start(t, t.TempDir(), node.Config{Slots: slots})
 		defer s.Stop()
 		s.Produce("power", partitions, csv)
-		s.Submit(e2e.Parse(t, yaml, e2e.FewVersions))
+		s.Submit(e2e.Parse(t, yaml, e2e.OnlyFirstAndLastVersions))
 		return s.Finish("power").Digest
 	}
 	if few, many := digest(2), digest(partitions); few != many {
@@ -134,7 +134,7 @@ func TestStaleCounts(t *testing.T) {
 			s := e2e.Start(t, t.TempDir(), node.Config{Slots: 4})
 			s.Produce("power", 4, csv)
 			whole := job()
-			e2e.FewVersions(whole.Spec)
+			e2e.OnlyFirstAndLastVersions(whole.Spec)
 			s.Submit(whole)
 			for how, st := range map[string]jobs.Status{
 				"whole": s.Finish("power"), "stopped": stopped(t, 4, csv, "power", job(), 500, 600),

@@ -97,7 +97,7 @@ func TestRollingUpgrade(t *testing.T) {
 
 	alone := e2e.Start(t, t.TempDir(), node.Config{Protocols: old})
 	alone.Produce("upgrade", partitions, csv)
-	alone.Submit(e2e.Parse(t, []byte(upgradeJob), e2e.FewVersions))
+	alone.Submit(e2e.Parse(t, []byte(upgradeJob), e2e.OnlyFirstAndLastVersions))
 	want := alone.Finish("upgrade")
 	alone.Stop()
 
@@ -121,7 +121,7 @@ func TestRollingUpgrade(t *testing.T) {
 		return &systemStatus{now.State, now.Reason, now.Examples, now.Digest}, true
 	}
 	s := m.nodes["trainer"] // run replaces the node inside s
-	s.AwaitLead()
+	s.AwaitLeadership()
 	s.Produce("upgrade", partitions, csv)
 	s.Submit(e2e.Parse(t, []byte(upgradeJob), nil))
 	for i, name := range order {

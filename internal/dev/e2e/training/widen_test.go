@@ -65,7 +65,7 @@ func TestDecimalsLater(t *testing.T) {
 	s.Finish("fraud")
 
 	// The job's windowed aggregates must equal those of a plan that had the decimal type from the first row on.
-	_, plan, err := model.Plans(doc.Spec, wide)
+	_, plan, err := model.CompileFeaturesAndWindows(doc.Spec, wide)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,11 +88,11 @@ func TestDecimalsLater(t *testing.T) {
 	if d := ten - sum; d*d > 1e-6 || (three-sum)*(three-sum) > 1e-6 {
 		t.Errorf("copied: %v and %v, want %v", ten, three, sum)
 	}
-	_, was, err := model.Plans(doc.Spec, e2e.Payments)
+	_, was, err := model.CompileFeaturesAndWindows(doc.Spec, e2e.Payments)
 	if err != nil {
 		t.Fatal(err)
 	}
-	past, err := follow.ReadPast(s.Ctx, s.Bucket(), "fraud", was, false, nil)
+	past, err := follow.ReadWindowsFromSnapshot(s.Ctx, s.Bucket(), "fraud", was, false, nil)
 	if err != nil || past == nil {
 		t.Fatalf("%v, %v", past, err)
 	}

@@ -48,7 +48,7 @@ func TestDamagedSnapshotIsNotTrainedOn(t *testing.T) {
 			sp.Model, sp.Train.UntilEnd = model, bounded
 			sp.Train.Snapshot.Rows = every
 			if bounded {
-				e2e.FewVersions(sp)
+				e2e.OnlyFirstAndLastVersions(sp)
 			}
 		})
 	}
@@ -82,7 +82,7 @@ func TestDamagedSnapshotIsNotTrainedOn(t *testing.T) {
 			t.Errorf("the reason names a place of this machine: %s", reason)
 		}
 		again := "again-after-" + name
-		if _, err := s.SubmitFrom(job(again, true), advice[1], false); err != nil {
+		if _, err := s.SubmitWarmStart(job(again, true), advice[1], false); err != nil {
 			t.Fatal(err)
 		}
 		if st := s.Finish(again); st.Digest != want.Digest || st.Examples != want.Examples {
@@ -133,7 +133,7 @@ func serves(s *e2e.System, job string, above, rows int64) tidemill.Champion {
 			return false
 		}
 		last = all[len(all)-1]
-		v, err := registry.ReadVersionRecord(s.Ctx, s.Bucket(), job, last.Version)
+		v, err := registry.ReadVersionMetadata(s.Ctx, s.Bucket(), job, last.Version)
 		return err == nil && v.Number > above && v.Examples == rows
 	})
 	return last
@@ -243,7 +243,7 @@ gate: {mode: off}
 	}
 	s.Produce("ids", 1, csv(9*step))
 	serves(s, "hurt", was.Version, 9*step)
-	if err := snapshot.Verify(s.Ctx, s.Bucket(), s.Manifest("hurt")); err != nil {
+	if err := snapshot.VerifyDigest(s.Ctx, s.Bucket(), s.Manifest("hurt")); err != nil {
 		t.Errorf("the newest snapshot: %v", err)
 	}
 	s.Stop()
@@ -252,7 +252,7 @@ gate: {mode: off}
 	s.Produce("ids", 1, csv(10*step))
 	serves(s, "hurt", was.Version, 10*step)
 	whole := job("whole", true)
-	e2e.FewVersions(whole.Spec)
+	e2e.OnlyFirstAndLastVersions(whole.Spec)
 	s.Submit(whole)
 	s.Finish("whole")
 	if a, b := s.Manifest("hurt").Digest, s.Manifest("whole").Digest; a != b {

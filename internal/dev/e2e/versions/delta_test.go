@@ -254,7 +254,7 @@ func newestCut(s *e2e.System, model string) tidemill.Cut {
 	if err != nil || len(numbers) == 0 {
 		return nil
 	}
-	v, err := registry.ReadVersionRecord(s.Ctx, s.Bucket(), model, numbers[len(numbers)-1])
+	v, err := registry.ReadVersionMetadata(s.Ctx, s.Bucket(), model, numbers[len(numbers)-1])
 	if err != nil {
 		return nil
 	}
@@ -343,7 +343,7 @@ func TestDeltasChangeNoBit(t *testing.T) {
 	got := s.Finish("followed")
 
 	job("alone", func(s *tidemill.Spec) {
-		e2e.FewVersions(s)
+		e2e.OnlyFirstAndLastVersions(s)
 		s.Serve.Every = time.Hour
 	})
 	want := s.Finish("alone")

@@ -63,7 +63,7 @@ func TestExportsGiveTheServedBits(t *testing.T) {
 		}
 		job := fmt.Appendf(nil, "{model: %s, architecture: {kind: %[1]s}, stream: {topic: clicks}, label: {column: %s}, features: [%s], gate: {mode: off}}",
 			kind, cmp.Or(labels[kind], "clicked"), features)
-		s.Submit(e2e.Parse(t, job, e2e.FewVersions))
+		s.Submit(e2e.Parse(t, job, e2e.OnlyFirstAndLastVersions))
 		champion := s.Finish(kind).Champion
 		s.Until(kind+" serves", func() bool { return s.Serving().Live(kind) == champion })
 		t.Run(kind, func(t *testing.T) {

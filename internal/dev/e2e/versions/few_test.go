@@ -22,7 +22,7 @@ func TestRowsAreLeftToJudgeBy(t *testing.T) {
 	if got := s.Finish("power").Champion; got != 1 {
 		t.Errorf("version %d serves", got)
 	}
-	v, err := registry.ReadVersionRecord(s.Ctx, s.Bucket(), "power", 1)
+	v, err := registry.ReadVersionMetadata(s.Ctx, s.Bucket(), "power", 1)
 	if err != nil || v.Examples != 2400 {
 		t.Errorf("version 1 is of %d rows, want four of five: %v", v.Examples, err)
 	}
@@ -52,7 +52,7 @@ func TestAFullTopicIsServedWhole(t *testing.T) {
 			if n == 0 {
 				return false
 			}
-			v, err := registry.ReadVersionRecord(s.Ctx, s.Bucket(), "power", n)
+			v, err := registry.ReadVersionMetadata(s.Ctx, s.Bucket(), "power", n)
 			return err == nil && v.Examples == 3000
 		})
 	}

@@ -50,7 +50,7 @@ gate: {prove: harm, min_examples: 5000}
 // label finds the aggregates itself. A fourth job gets its labels from chargebacks up to seven days later; it learns
 // from the same rows and serves equally well.
 func TestFraud(t *testing.T) {
-	testrun.OnlyLong(t, "it trains five jobs on 80,000 rows, and other tests take the same paths")
+	testrun.SkipUnlessLong(t, "it trains five jobs on 80,000 rows, and other tests take the same paths")
 	if raceDetector {
 		t.Skip("it takes minutes under the race detector")
 	}

@@ -36,7 +36,7 @@ func TestHistoryCallsEqualTheirVerbs(t *testing.T) {
 		return string(data)
 	}
 	for _, n := range []*e2e.System{s, worker} {
-		conn, err := rpc.Dial(n.Info().RPC, rpc.ClientConfig{Protocols: node.DefaultProtocols()})
+		conn, err := rpc.Dial(n.Info().RPC, rpc.ClientConfig{Protocols: node.SupportedProtocolVersions()})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,7 +22,7 @@ func TestJobByCalls(t *testing.T) {
 	yaml, csv := e2e.PowerExample(t, 3000)
 	doc := e2e.Parse(t, yaml, nil)
 	s.Produce(doc.Spec.Stream.Topic, 1, csv)
-	conn, err := rpc.Dial(s.Info().RPC, rpc.ClientConfig{Protocols: node.DefaultProtocols()})
+	conn, err := rpc.Dial(s.Info().RPC, rpc.ClientConfig{Protocols: node.SupportedProtocolVersions()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -42,7 +42,7 @@ func lastOffered(t *testing.T, every time.Duration) {
 		t.Fatalf("versions %v of %d snapshots, of which only the first and the last are due", numbers, last)
 	}
 	n := numbers[len(numbers)-1]
-	if v, err := registry.ReadVersionRecord(s.Ctx, s.Bucket(), "power", n); err != nil || v.Snapshot != last {
+	if v, err := registry.ReadVersionMetadata(s.Ctx, s.Bucket(), "power", n); err != nil || v.Snapshot != last {
 		t.Fatalf("the last version is of snapshot %d, not %d: %v", v.Snapshot, last, err)
 	}
 	if _, err := registry.ReadDecision(s.Ctx, s.Bucket(), "power", n); err != nil {
@@ -81,7 +81,7 @@ func lastOffered(t *testing.T, every time.Duration) {
 	s = e2e.Start(t, dir, node.Config{Slots: 2})
 	s.Until("the last snapshot is a version with a decision", func() bool {
 		for _, again := range []int64{n, n + 1} { // the new version is n+1 if the number n is already taken by the serving version
-			v, err := registry.ReadVersionRecord(s.Ctx, s.Bucket(), "power", again)
+			v, err := registry.ReadVersionMetadata(s.Ctx, s.Bucket(), "power", again)
 			if err != nil || v.Snapshot != last {
 				continue
 			}

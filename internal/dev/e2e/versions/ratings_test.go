@@ -19,7 +19,7 @@ func TestRatings(t *testing.T) {
 	if _, err := os.Stat(data); errors.Is(err, fs.ErrNotExist) {
 		t.Skip("MovieLens 100K as one file of events is not there; see examples/ratings/README.md")
 	}
-	testrun.OnlyLong(t, "it trains 100,000 rows")
+	testrun.SkipUnlessLong(t, "it trains 100,000 rows")
 	if raceDetector {
 		t.Skip("100,000 rows take minutes under the race detector, and other tests take the same paths")
 	}

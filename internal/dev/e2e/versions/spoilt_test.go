@@ -23,7 +23,7 @@ import (
 // Every fifth version of a job on a live stream is corrupted, each in a different way. No request fails, and the served
 // loss hardly increases.
 func TestSpoiltVersions(t *testing.T) {
-	testrun.OnlyLong(t, "the trainer backs off for half a minute, and what clients lose depends on how soon the gate gets a processor")
+	testrun.SkipUnlessLong(t, "the trainer backs off for half a minute, and what clients lose depends on how soon the gate gets a processor")
 	const (
 		rows = 40 // number of rows that are predicted in one request and then appended
 		// bound is the extra loss that the test allows, in nats. It is twice the mean cost of corrupted versions in the

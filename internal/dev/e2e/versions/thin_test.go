@@ -118,8 +118,8 @@ func (w *wideRun) nextVersion() *snapshot.VersionManifest {
 		}
 		return v != nil && v.Version.Examples == w.total
 	})
-	whole := w.answers(snapshot.Export(w.Ctx, w.Bucket(), m))
-	if v.Format != snapshot.ThinFormat || !sameAnswers(w.answers(new(snapshot.Cache).ReadFiles(w.Ctx, w.Bucket(), v, nil)), whole) {
+	whole := w.answers(snapshot.ExportVersion(w.Ctx, w.Bucket(), m))
+	if v.Format != snapshot.ThinFormat || !sameAnswers(w.answers(new(snapshot.TableCache).ReadFromManifest(w.Ctx, w.Bucket(), v, nil)), whole) {
 		w.T.Fatalf("version %d has format %d, or predicts other bits than its snapshot", v.Version.Number, v.Format)
 	}
 	return v
@@ -174,7 +174,7 @@ func TestGapIsClosedFromSnapshots(t *testing.T) {
 	w := startWide(t, dir, "1h", cfg)
 	for range 2 {
 		m := w.train(1500) // train long enough for some parameter rows to expire
-		want := w.answers(snapshot.Export(w.Ctx, w.Bucket(), m))
+		want := w.answers(snapshot.ExportVersion(w.Ctx, w.Bucket(), m))
 		f := &followed{}
 		ctx, stop := context.WithCancel(t.Context())
 		var follower sync.WaitGroup

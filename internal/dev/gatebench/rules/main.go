@@ -28,7 +28,7 @@ func main() {
 	if *one != "" {
 		err = printCase(*one)
 	} else {
-		err = compareAll(os.Stdout)
+		err = compareAllRules(os.Stdout)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -95,8 +95,8 @@ func printCase(name string) error {
 	return json.NewEncoder(os.Stdout).Encode(f)
 }
 
-// measureWithout runs a rule's case with a gate that lacks the rule.
-func measureWithout(root, dir string, r *rule) (f caseMetrics, err error) {
+// measureWithoutRule runs a rule's case with a gate that lacks the rule.
+func measureWithoutRule(root, dir string, r *rule) (f caseMetrics, err error) {
 	list, err := overlay.Write(root, dir, r.disablingEdits())
 	if err != nil {
 		return f, err
@@ -110,9 +110,9 @@ func measureWithout(root, dir string, r *rule) (f caseMetrics, err error) {
 	return f, err
 }
 
-// compareAll prints a line for each rule.
-func compareAll(w io.Writer) error {
-	root, err := overlay.Root()
+// compareAllRules prints a line for each rule.
+func compareAllRules(w io.Writer) error {
+	root, err := overlay.ModuleRoot()
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func compareAll(w io.Writer) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", r.name, err)
 		}
-		without, err := measureWithout(root, dir, r)
+		without, err := measureWithoutRule(root, dir, r)
 		if err != nil {
 			return fmt.Errorf("%s: %w", r.name, err)
 		}

@@ -11,7 +11,7 @@ import (
 
 // The command takes minutes, so this test only keeps its table in step with the source and the docs.
 func TestTable(t *testing.T) {
-	root, err := overlay.Root()
+	root, err := overlay.ModuleRoot()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -35,7 +35,7 @@ func run(args []string, out io.Writer) int {
 	if f.Parse(args) != nil {
 		return 2
 	}
-	root, err := overlay.Root()
+	root, err := overlay.ModuleRoot()
 	if err != nil {
 		fmt.Fprintln(out, err)
 		return 1

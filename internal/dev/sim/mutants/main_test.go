@@ -10,7 +10,7 @@ import (
 // TestReplacementsFit checks that every replacement in the table still matches the source. It builds nothing, so it is
 // fast.
 func TestReplacementsFit(t *testing.T) {
-	root, err := overlay.Root()
+	root, err := overlay.ModuleRoot()
 	if err != nil {
 		t.Fatal(err)
 	}

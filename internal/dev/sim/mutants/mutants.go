@@ -96,7 +96,7 @@ var mutants = []mutant{
 		`	return false, true
 }`, `	return true, false
 }`}}, nil, false},
-	{"GC by age alone", []edit{{"internal/snapshot/collection_plan.go",
+	{"GC by age alone", []edit{{"internal/snapshot/deletion_plan.go",
 		`		if ok && number <= last && !needed[name] {`, `		if ok && number < last-2 {`}}, nil, false},
 	{"commit without all parts", []edit{{"trainer/core/rounds.go",
 		`len(b.written) == len(c.psIDs) && !b.commits`, `len(b.written) > 0 && !b.commits`}}, nil, false},
@@ -135,7 +135,7 @@ var mutants = []mutant{
 			changed = true`}}, nil, false},
 	{"records can be replaced", []edit{{"internal/snapshot/chain.go",
 		`IfNotExist: true}`, `IfNotExist: false}`}}, nil, false},
-	{"GC keeps a snapshot's own blobs only", []edit{{"internal/snapshot/collection_plan.go",
+	{"GC keeps a snapshot's own blobs only", []edit{{"internal/snapshot/deletion_plan.go",
 		`		for _, b := range r.Blobs {
 			needed[b] = true
 		}

@@ -234,12 +234,12 @@ func (p *process) run(l *life, s *lease.Session) {
 	switch p.role {
 	case "ps":
 		in = make(chan tidemill.Assignment)
-		l.ps = ps.New(ps.Config{Member: l.member.ID, Bucket: blob.NewBucket(psStore{c.store}), Logger: c.log.With("of", l.member.ID), Peer: psOf, Alive: s.Valid})
+		l.ps = ps.New(ps.Config{Member: l.member.ID, Bucket: blob.NewBucket(psStore{c.store}), Logger: c.log.With("of", l.member.ID), Peer: psOf, Alive: s.IsHeld})
 		roles.Go(func() { _ = l.ps.Run(l.ctx, in) })
 	case "worker":
 		in = make(chan tidemill.Assignment)
 		w := worker.New(worker.Config{
-			Member: l.member.ID, Slots: 1, Source: c.source(), PS: psOf, Alive: s.Valid, Logger: c.log.With("of", l.member.ID),
+			Member: l.member.ID, Slots: 1, Source: c.source(), PS: psOf, Alive: s.IsHeld, Logger: c.log.With("of", l.member.ID),
 			Trainer: func(_ context.Context, m tidemill.Member) (wire.Coordinator, error) {
 				to := c.life(m.ID)
 				if to == nil || to.trainer == nil {

@@ -143,7 +143,7 @@ func (c *cluster) newestServes() bool {
 	if c.excused(err) || rec == nil || rec.Kind != gate.KindGate {
 		return false
 	}
-	v, err := registry.ReadVersionRecord(context.Background(), c.store.in, jobName, rec.Version)
+	v, err := registry.ReadVersionMetadata(context.Background(), c.store.in, jobName, rec.Version)
 	return !c.excused(err) && time.Since(v.Created) < 10*time.Second
 }
 

@@ -361,7 +361,7 @@ func (c *cluster) served(log []arrow.RecordBatch) {
 				live = append(live, p.serving.Load().Live(jobName))
 			}
 		}
-		v, err := registry.ReadVersionRecord(ctx, c.store.in, jobName, last)
+		v, err := registry.ReadVersionMetadata(ctx, c.store.in, jobName, last)
 		c.errorf("a minute after the job's end replicas serve versions %v; the last one is %d, of snapshot %d, and the job's last snapshot %d: %v", live, last, v.Snapshot, end.Number, err)
 	}
 }

@@ -78,7 +78,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		began := time.Now()
 		err := f()
 		p := checkResult{Name: name, Passed: err == nil, Seconds: time.Since(began).Seconds()}
-		var left skipped
+		var left skipError
 		switch {
 		case errors.As(err, &left):
 			p.Skipped = string(left)
@@ -109,7 +109,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	})
 	do("sanitizer", func() error {
 		if _, err := exec.LookPath("compute-sanitizer"); err != nil {
-			return skipped("compute-sanitizer, which is part of the CUDA toolkit, is not installed")
+			return skipError("compute-sanitizer, which is part of the CUDA toolkit, is not installed")
 		}
 		for _, tool := range []string{"memcheck", "racecheck", "initcheck", "synccheck"} {
 			// The sanitizer must follow child processes, because the tests run the driver in one.
@@ -160,10 +160,10 @@ func compareDeepFMAUC(ctx context.Context, res *result, dir string, rows int64) 
 	return nil
 }
 
-// skipped is an error that gives the reason why a check was skipped.
-type skipped string
+// skipError is an error that gives the reason why a check was skipped.
+type skipError string
 
-func (s skipped) Error() string { return string(s) }
+func (s skipError) Error() string { return string(s) }
 
 // runWithRealGPU runs a program with the real GPU enabled. If the program fails, the error includes the end of its output.
 func runWithRealGPU(ctx context.Context, name string, args ...string) error {

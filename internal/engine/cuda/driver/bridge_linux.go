@@ -48,14 +48,14 @@ func newBridge() (*bridge, error) {
 		return nil, fmt.Errorf("%w: cannot share memory with the GPU driver's process: %w", ErrSetup, err)
 	}
 	b := &bridge{shared: os.NewFile(uintptr(fd), "shared memory"), next: laneSize, ended: make(chan struct{}), free: map[int64][]int64{}}
-	if err := b.begin(); err != nil {
+	if err := b.startProcess(); err != nil {
 		b.close()
 		return nil, err
 	}
 	return b, nil
 }
 
-func (b *bridge) begin() (err error) {
+func (b *bridge) startProcess() (err error) {
 	if err = b.shared.Truncate(sharedSize); err == nil {
 		b.memory, err = unix.Mmap(int(b.shared.Fd()), 0, sharedSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_NORESERVE)
 	}

@@ -56,7 +56,7 @@ func Open(library string) (*Driver, error) {
 		return nil, err
 	}
 	d := &Driver{bridge: b, contexts: map[int]uint64{}}
-	if err := d.load(library); err != nil {
+	if err := d.loadLibrary(library); err != nil {
 		d.Close()
 		return nil, err
 	}
@@ -92,9 +92,9 @@ func (d *Driver) markUnusable(err error) error {
 	return err
 }
 
-// load opens the library, resolves its functions and lists the devices.
-func (d *Driver) load(library string) error {
-	l, err := d.newLane(0)
+// loadLibrary opens the library, resolves its functions and lists the devices.
+func (d *Driver) loadLibrary(library string) error {
+	l, err := d.newThreadAt(0)
 	if err != nil {
 		return err
 	}
@@ -119,11 +119,11 @@ func (d *Driver) load(library string) error {
 			return fmt.Errorf("%w: the driver's library has no function %s", ErrOld, name)
 		}
 	}
-	l.call(cuInit, 0)
+	l.queueCall(cuInit, 0)
 	version := l.newResultSlot()
-	l.call(cuDriverGetVersion, version.at)
+	l.queueCall(cuDriverGetVersion, version.at)
 	count := l.newResultSlot()
-	l.call(cuDeviceGetCount, count.at)
+	l.queueCall(cuDeviceGetCount, count.at)
 	if err := l.Do(); err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (d *Driver) load(library string) error {
 		return fmt.Errorf("%w: the driver supports CUDA %d.%d, but %d.%d is needed", ErrOld, d.Version/1000, d.Version%1000/10, oldest/1000, oldest%1000/10)
 	}
 	for i := range int(int32(count.value())) {
-		device, err := l.device(i)
+		device, err := l.queryDevice(i)
 		if err != nil {
 			return err
 		}
@@ -157,23 +157,23 @@ func (d *Driver) loaderError() string {
 	return l.readText()
 }
 
-// device queries the properties of device i.
-func (l *Thread) device(i int) (Device, error) {
+// queryDevice queries the properties of device i.
+func (l *Thread) queryDevice(i int) (Device, error) {
 	const processors, major, minor = 16, 75, 76 // values of the CU_DEVICE_ATTRIBUTE_… constants
 	handle := l.newResultSlot()
-	l.call(cuDeviceGet, handle.at, uint64(i))
+	l.queueCall(cuDeviceGet, handle.at, uint64(i))
 	if err := l.Do(); err != nil {
 		return Device{}, err
 	}
 	of := uint64(uint32(handle.value()))
 	l.clearText()
-	l.call(cuDeviceGetName, l.textBufferAddress(), textSize-1, of)
+	l.queueCall(cuDeviceGetName, l.textBufferAddress(), textSize-1, of)
 	memory := l.newResultSlot()
-	l.call(cuDeviceTotalMem, memory.at, of)
+	l.queueCall(cuDeviceTotalMem, memory.at, of)
 	var values [3]resultSlot
 	for k, attribute := range []uint64{processors, major, minor} {
 		values[k] = l.newResultSlot()
-		l.call(cuDeviceGetAttribute, values[k].at, attribute, of)
+		l.queueCall(cuDeviceGetAttribute, values[k].at, attribute, of)
 	}
 	if err := l.Do(); err != nil {
 		return Device{}, err
@@ -182,20 +182,20 @@ func (l *Thread) device(i int) (Device, error) {
 	return Device{Name: l.readText(), Memory: int64(memory.value()), Processors: whole(values[0]), Major: whole(values[1]), Minor: whole(values[2])}, nil
 }
 
-// NewLane starts a thread with the context of a device. device is an index into Devices.
-func (d *Driver) NewLane(device int) (*Thread, error) {
+// NewDeviceThread starts a thread with the context of a device. device is an index into Devices.
+func (d *Driver) NewDeviceThread(device int) (*Thread, error) {
 	if device < 0 || device >= len(d.Devices) {
 		return nil, fmt.Errorf("%w: device %d does not exist (number of GPUs: %d)", ErrMissing, device, len(d.Devices))
 	}
-	context, err := d.context(device)
+	context, err := d.primaryContext(device)
 	if err != nil {
 		return nil, err
 	}
-	l, err := d.startLane()
+	l, err := d.startBridgeThread()
 	if err != nil {
 		return nil, err
 	}
-	l.call(cuCtxSetCurrent, context)
+	l.queueCall(cuCtxSetCurrent, context)
 	if err := l.Do(); err != nil {
 		l.Close()
 		return nil, err
@@ -203,8 +203,8 @@ func (d *Driver) NewLane(device int) (*Thread, error) {
 	return l, nil
 }
 
-// context returns a device's primary context, which all lanes share.
-func (d *Driver) context(device int) (uint64, error) {
+// primaryContext returns a device's primary context, which all lanes share.
+func (d *Driver) primaryContext(device int) (uint64, error) {
 	d.mu.Lock()
 	c, ok := d.contexts[device]
 	l, lost := d.control, d.lost
@@ -216,13 +216,13 @@ func (d *Driver) context(device int) (uint64, error) {
 	const blocking = 4 // the context flag CU_CTX_SCHED_BLOCKING_SYNC
 	var context resultSlot
 	handle := l.newResultSlot()
-	l.call(cuDeviceGet, handle.at, uint64(device))
+	l.queueCall(cuDeviceGet, handle.at, uint64(device))
 	code, err := l.executeAndDeliver()
 	if err == nil && code == nil {
 		of := uint64(uint32(handle.value()))
 		context = l.newResultSlot()
-		l.call(cuDevicePrimaryCtxSetFlags, of, blocking)
-		l.call(cuDevicePrimaryCtxRetain, context.at, of)
+		l.queueCall(cuDevicePrimaryCtxSetFlags, of, blocking)
+		l.queueCall(cuDevicePrimaryCtxRetain, context.at, of)
 		code, err = l.executeAndDeliver()
 	}
 	if err == nil && code == nil {
@@ -230,16 +230,16 @@ func (d *Driver) context(device int) (uint64, error) {
 		d.contexts[device] = c
 	}
 	d.mu.Unlock()
-	return c, l.classify(code, err)
+	return c, l.classifyError(code, err)
 }
 
-// startLane starts another thread in the bridge process.
-func (d *Driver) startLane() (*Thread, error) {
+// startBridgeThread starts another thread in the bridge process.
+func (d *Driver) startBridgeThread() (*Thread, error) {
 	at, err := d.bridge.take(laneSize)
 	if err != nil {
 		return nil, err
 	}
-	l, err := d.newLane(at)
+	l, err := d.newThreadAt(at)
 	if err != nil {
 		return nil, err
 	}

@@ -1,10 +1,10 @@
 package driver
 
-// function identifies a library function by its index in names.
-type function int
+// functionIndex identifies a library function by its index in names.
+type functionIndex int
 
 const (
-	cuInit function = iota
+	cuInit functionIndex = iota
 	cuDriverGetVersion
 	cuDeviceGetCount
 	cuDeviceGet

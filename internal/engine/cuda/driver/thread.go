@@ -23,8 +23,8 @@ type sharedCall struct {
 	argument                [13]uint64
 }
 
-// laneHeader is the shared header through which the program and the lane's thread synchronize.
-type laneHeader struct {
+// threadHeader is the shared header through which the program and the lane's thread synchronize.
+type threadHeader struct {
 	requested, done      uint32
 	count, failed, calls uint64
 }
@@ -34,14 +34,14 @@ type laneHeader struct {
 type Thread struct {
 	d     *Driver
 	at    int64 // offset of the lane's region in the shared memory
-	head  *laneHeader
+	head  *threadHeader
 	calls []sharedCall
 	words []uint64
 	chars []byte
 	base  uint64 // address of the argument words in the bridge process
 
-	queued  []function // function of each queued call
-	used    int        // number of argument words in use
+	queued  []functionIndex // function of each queued call
+	used    int             // number of argument words in use
 	results []pendingResult
 	// A full queue is executed early, before Do is called. The next two fields keep an error from such a run for Do to
 	// return. No further calls are queued after an error.
@@ -66,13 +66,13 @@ type (
 	Function uint64
 )
 
-func (d *Driver) newLane(at int64) (*Thread, error) {
+func (d *Driver) newThreadAt(at int64) (*Thread, error) {
 	memory := d.bridge.memory[at : at+laneSize]
 	clear(memory[:headerSize])
 	const wordsAt = headerSize + mostCalls*callSize
 	const textAt = wordsAt + 8*words
 	l := &Thread{
-		d: d, at: at, head: (*laneHeader)(unsafe.Pointer(&memory[0])),
+		d: d, at: at, head: (*threadHeader)(unsafe.Pointer(&memory[0])),
 		calls: unsafe.Slice((*sharedCall)(unsafe.Pointer(&memory[headerSize])), mostCalls),
 		words: unsafe.Slice((*uint64)(unsafe.Pointer(&memory[wordsAt])), words),
 		chars: memory[textAt : textAt+textSize],
@@ -107,8 +107,8 @@ func (l *Thread) newResultSlot() resultSlot {
 	return s
 }
 
-// call queues a call of the driver function f. Any result other than 0 (CUDA_SUCCESS) counts as an error.
-func (l *Thread) call(f function, arguments ...uint64) {
+// queueCall queues a call of the driver function f. Any result other than 0 (CUDA_SUCCESS) counts as an error.
+func (l *Thread) queueCall(f functionIndex, arguments ...uint64) {
 	if len(l.queued) == mostCalls {
 		l.executeQueued()
 	}
@@ -122,13 +122,13 @@ func (l *Thread) call(f function, arguments ...uint64) {
 }
 
 // Do executes the queued calls, and stops at the first that fails.
-func (l *Thread) Do() error { return l.classify(l.executeAndDeliver()) }
+func (l *Thread) Do() error { return l.classifyError(l.executeAndDeliver()) }
 
 // executeAndDeliver executes the queued calls and delivers their results. It returns the driver library's error, not yet classified,
 // and any error in communicating with the bridge process.
 func (l *Thread) executeAndDeliver() (*Error, error) {
 	l.executeQueued()
-	l.deliver()
+	l.deliverResults()
 	failed, broken := l.failed, l.broken
 	l.failed, l.broken = nil, nil
 	return failed, broken
@@ -141,7 +141,7 @@ func (l *Thread) executeQueued() {
 	if n == 0 || l.failed != nil || l.broken != nil {
 		return
 	}
-	if l.broken = l.roundTrip(n); l.broken == nil {
+	if l.broken = l.executeCallsAndWait(n); l.broken == nil {
 		if at := int(l.head.failed); at != n {
 			l.failed = &Error{Call: names[l.queued[at]], Code: int(int32(l.calls[at].result))}
 		}
@@ -149,8 +149,8 @@ func (l *Thread) executeQueued() {
 	l.queued = l.queued[:0]
 }
 
-// deliver copies the results of the executed calls to their destinations, and frees the words for new arguments.
-func (l *Thread) deliver() {
+// deliverResults copies the results of the executed calls to their destinations, and frees the words for new arguments.
+func (l *Thread) deliverResults() {
 	for _, m := range l.results {
 		if l.broken == nil {
 			*m.to = m.slot.value()
@@ -159,8 +159,8 @@ func (l *Thread) deliver() {
 	l.used, l.results = 0, l.results[:0]
 }
 
-// classify adds the name and kind to a library error. If the error is unrecoverable, it ends the driver's process.
-func (l *Thread) classify(e *Error, err error) error {
+// classifyError adds the name and kind to a library error. If the error is unrecoverable, it ends the driver's process.
+func (l *Thread) classifyError(e *Error, err error) error {
 	if err != nil {
 		return l.d.markUnusable(err)
 	}
@@ -188,7 +188,7 @@ func (l *Thread) callByAddress(function uint64, arguments ...uint64) (uint64, er
 	c := &l.calls[0]
 	c.function, c.check = function, 0
 	copy(c.argument[:], arguments)
-	err := l.roundTrip(1)
+	err := l.executeCallsAndWait(1)
 	return c.result, err
 }
 
@@ -202,8 +202,8 @@ func (l *Thread) callLibc(function uint64, arguments ...uint64) (uint64, error) 
 	return result, nil
 }
 
-// roundTrip makes the bridge execute the first n calls, and waits for it.
-func (l *Thread) roundTrip(n int) error {
+// executeCallsAndWait makes the bridge execute the first n calls, and waits for it.
+func (l *Thread) executeCallsAndWait(n int) error {
 	if l.d.bridge.over() {
 		return l.d.bridge.exitError()
 	}
@@ -244,55 +244,57 @@ func (l *Thread) reserveResult(to *uint64) uint64 {
 
 // Alloc allocates device memory. After Do, *to holds its address, or 0 if this or an earlier call failed.
 func (l *Thread) Alloc(to *DevicePointer, bytes int64) {
-	l.call(cuMemAlloc, l.reserveResult((*uint64)(to)), uint64(bytes))
+	l.queueCall(cuMemAlloc, l.reserveResult((*uint64)(to)), uint64(bytes))
 }
 
 // Free releases device memory. It ignores the address 0.
 func (l *Thread) Free(m DevicePointer) {
 	if m != 0 {
-		l.call(cuMemFree, uint64(m))
+		l.queueCall(cuMemFree, uint64(m))
 	}
 }
 
 // Stream creates a stream. Operations on one stream run in order, and concurrently with those on other streams.
 func (l *Thread) Stream(to *Stream) {
 	const nonBlocking = 1
-	l.call(cuStreamCreate, l.reserveResult((*uint64)(to)), nonBlocking)
+	l.queueCall(cuStreamCreate, l.reserveResult((*uint64)(to)), nonBlocking)
 }
 
-// Event creates an event with timing enabled.
-func (l *Thread) Event(to *Event) { l.call(cuEventCreate, l.reserveResult((*uint64)(to)), 0) }
+// CreateTimingEvent creates an event with timing enabled.
+func (l *Thread) CreateTimingEvent(to *Event) {
+	l.queueCall(cuEventCreate, l.reserveResult((*uint64)(to)), 0)
+}
 
-// DropStream destroys a stream. It ignores the handle 0.
-func (l *Thread) DropStream(s Stream) {
+// DestroyStream destroys a stream. It ignores the handle 0.
+func (l *Thread) DestroyStream(s Stream) {
 	if s != 0 {
-		l.call(cuStreamDestroy, uint64(s))
+		l.queueCall(cuStreamDestroy, uint64(s))
 	}
 }
 
-func (l *Thread) DropEvent(e Event) {
+func (l *Thread) DestroyEvent(e Event) {
 	if e != 0 {
-		l.call(cuEventDestroy, uint64(e))
+		l.queueCall(cuEventDestroy, uint64(e))
 	}
 }
 
-// Record records event e on stream s. The event completes when all earlier operations on s have completed.
-func (l *Thread) Record(e Event, s Stream) { l.call(cuEventRecord, uint64(e), uint64(s)) }
+// RecordEvent records event e on stream s. The event completes when all earlier operations on s have completed.
+func (l *Thread) RecordEvent(e Event, s Stream) { l.queueCall(cuEventRecord, uint64(e), uint64(s)) }
 
 // Sync waits until all operations queued on s have completed.
-func (l *Thread) Sync(s Stream) { l.call(cuStreamSynchronize, uint64(s)) }
+func (l *Thread) Sync(s Stream) { l.queueCall(cuStreamSynchronize, uint64(s)) }
 
 // Upload copies bytes from pinned memory to the device. The source must not change until the copy has completed.
 // Download copies in the other direction.
 func (l *Thread) Upload(to DevicePointer, from *PinnedMemory, offset, bytes int64, s Stream) {
 	if bytes > 0 {
-		l.call(cuMemcpyHtoDAsync, uint64(to), from.at+uint64(offset), uint64(bytes), uint64(s))
+		l.queueCall(cuMemcpyHtoDAsync, uint64(to), from.at+uint64(offset), uint64(bytes), uint64(s))
 	}
 }
 
 func (l *Thread) Download(to *PinnedMemory, offset int64, from DevicePointer, bytes int64, s Stream) {
 	if bytes > 0 {
-		l.call(cuMemcpyDtoHAsync, to.at+uint64(offset), uint64(from), uint64(bytes), uint64(s))
+		l.queueCall(cuMemcpyDtoHAsync, to.at+uint64(offset), uint64(from), uint64(bytes), uint64(s))
 	}
 }
 
@@ -313,21 +315,21 @@ func (l *Thread) Launch(f Function, s Stream, g Grid, words ...uint64) {
 	}
 	if l.used+1+parameters > len(l.words) {
 		l.executeQueued()
-		l.deliver()
+		l.deliverResults()
 	}
 	// cuLaunchKernel takes a list of pointers to the parameters.
 	list := l.used
 	l.words[list] = l.base + 8*uint64(list+1)
 	copy(l.words[list+1:], words)
 	l.used += 1 + parameters
-	l.call(cuLaunchKernel, uint64(f), uint64(max(1, g.X)), uint64(max(1, g.Y)), uint64(max(1, g.Z)), uint64(g.Threads), 1, 1, uint64(g.Shared), uint64(s),
+	l.queueCall(cuLaunchKernel, uint64(f), uint64(max(1, g.X)), uint64(max(1, g.Y)), uint64(max(1, g.Z)), uint64(g.Threads), 1, 1, uint64(g.Shared), uint64(s),
 		l.base+8*uint64(list), 0)
 }
 
 // Elapsed returns the time between two completed events, in milliseconds.
 func (l *Thread) Elapsed(from, to Event) (float32, error) {
 	var bits uint64
-	l.call(cuEventElapsedTime, l.reserveResult(&bits), uint64(from), uint64(to))
+	l.queueCall(cuEventElapsedTime, l.reserveResult(&bits), uint64(from), uint64(to))
 	if err := l.Do(); err != nil {
 		return 0, err
 	}
@@ -338,7 +340,7 @@ func (l *Thread) Elapsed(from, to Event) (float32, error) {
 // FreeMemory returns the number of free bytes on the device.
 func (l *Thread) FreeMemory() (int64, error) {
 	var free, total uint64
-	l.call(cuMemGetInfo, l.reserveResult(&free), l.reserveResult(&total))
+	l.queueCall(cuMemGetInfo, l.reserveResult(&free), l.reserveResult(&total))
 	err := l.Do()
 	return int64(free), err
 }
@@ -353,14 +355,14 @@ func (l *Thread) Load(ptx []byte, names []string) (map[string]Function, error) {
 	defer l.d.bridge.give(at, room)
 	l.d.bridge.memory[at+int64(copy(l.d.bridge.memory[at:], ptx))] = 0
 	var module uint64
-	l.call(cuModuleLoadData, l.reserveResult(&module), l.d.bridge.base+uint64(at))
+	l.queueCall(cuModuleLoadData, l.reserveResult(&module), l.d.bridge.base+uint64(at))
 	if err := l.Do(); err != nil {
 		return nil, err
 	}
 	all := make(map[string]Function, len(names))
 	for _, name := range names {
 		var f uint64
-		l.call(cuModuleGetFunction, l.reserveResult(&f), module, l.writeText(name))
+		l.queueCall(cuModuleGetFunction, l.reserveResult(&f), module, l.writeText(name))
 		if err := l.Do(); err != nil {
 			return nil, fmt.Errorf("kernel %s: %w", name, err)
 		}
@@ -377,15 +379,15 @@ type PinnedMemory struct {
 	size  int64
 }
 
-// Pin reserves pinned memory.
-func (l *Thread) Pin(bytes int64) (*PinnedMemory, error) {
+// AllocPinned reserves pinned memory.
+func (l *Thread) AllocPinned(bytes int64) (*PinnedMemory, error) {
 	at, err := l.d.bridge.take(bytes)
 	if err != nil {
 		return nil, err
 	}
 	p := &PinnedMemory{Bytes: l.d.bridge.memory[at : at+bytes : at+bytes], at: l.d.bridge.base + uint64(at), from: at, size: bytes}
 	const portable = 1
-	l.call(cuMemHostRegister, p.at, uint64(sizeOf(bytes)), portable)
+	l.queueCall(cuMemHostRegister, p.at, uint64(sizeOf(bytes)), portable)
 	if err := l.Do(); err != nil {
 		l.d.bridge.give(at, bytes)
 		return nil, err
@@ -393,12 +395,12 @@ func (l *Thread) Pin(bytes int64) (*PinnedMemory, error) {
 	return p, nil
 }
 
-// Unpin releases pinned memory. It ignores nil.
-func (l *Thread) Unpin(p *PinnedMemory) error {
+// FreePinned releases pinned memory. It ignores nil.
+func (l *Thread) FreePinned(p *PinnedMemory) error {
 	if p == nil {
 		return nil
 	}
-	l.call(cuMemHostUnregister, p.at)
+	l.queueCall(cuMemHostUnregister, p.at)
 	err := l.Do()
 	l.d.bridge.give(p.from, p.size)
 	return err

@@ -47,7 +47,7 @@ func run() error {
 		}
 		s.cache = filepath.Join(dir, "tidemill", "tensorflow")
 	}
-	lib, err := s.libtensorflow()
+	lib, err := s.libraryDir()
 	if err != nil {
 		return err
 	}
@@ -60,11 +60,11 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	if err := checkVersion(version); err != nil {
+	if err := checkLibraryVersion(version); err != nil {
 		return err
 	}
 	s.logDuration("build and check the shim", began)
-	headers, err := s.command("go", "mod", "download", "-json", binding)
+	headers, err := s.commandOutput("go", "mod", "download", "-json", binding)
 	if err != nil {
 		return err
 	}
@@ -92,8 +92,8 @@ func prependPath(dir, variable string) string {
 	return dir
 }
 
-// checkVersion returns an error if the engine does not support this version of the library.
-func checkVersion(version string) error {
+// checkLibraryVersion returns an error if the engine does not support this version of the library.
+func checkLibraryVersion(version string) error {
 	parts := strings.SplitN(version, ".", 3)
 	if len(parts) >= 2 && parts[0] == "2" {
 		if minor, err := strconv.Atoi(parts[1]); err == nil && minor >= oldest {
@@ -113,8 +113,8 @@ func jsonStringField(text, name string) (string, error) {
 	return "", fmt.Errorf("the output of go mod download has no field %s", name)
 }
 
-// command runs a program and returns its standard output. If the program fails, the error contains its standard error.
-func (s *setup) command(name string, args ...string) (string, error) {
+// commandOutput runs a program and returns its standard output. If the program fails, the error contains its standard error.
+func (s *setup) commandOutput(name string, args ...string) (string, error) {
 	cmd := exec.Command(name, args...)
 	var out, problems bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &problems

@@ -48,7 +48,7 @@ func (s *setup) buildShim(dir, lib string) (version string, err error) {
 	file := func(name string) string { return filepath.Join(dir, name) }
 	made, err := os.ReadFile(file("shim.c"))
 	if err == nil && string(made) == shimSource(lib) {
-		if out, err := s.command(file("check"), lib); err == nil {
+		if out, err := s.commandOutput(file("check"), lib); err == nil {
 			return strings.TrimSpace(out), nil
 		}
 	}
@@ -64,11 +64,11 @@ func (s *setup) buildShim(dir, lib string) (version string, err error) {
 		{"ar", "rcs", file("libtensorflow.a"), file("shim.o")},
 		{cc, "-O2", "-o", file("check"), file("check.c"), "-L" + dir, "-ltensorflow", "-ldl"},
 	} {
-		if _, err := s.command(args[0], args[1:]...); err != nil {
+		if _, err := s.commandOutput(args[0], args[1:]...); err != nil {
 			return "", fmt.Errorf("build the shim: %w", err)
 		}
 	}
-	out, err := s.command(file("check"), lib)
+	out, err := s.commandOutput(file("check"), lib)
 	if err != nil {
 		return "", fmt.Errorf("the library in %s does not load: %w (set LIBTENSORFLOW to another library's directory, or unset it)", lib, err)
 	}

@@ -28,9 +28,9 @@ var wheels = map[string]struct{ platform, sum string }{
 // libraries lists the files that are extracted from the wheel.
 var libraries = []string{"libtensorflow_cc.so.2", "libtensorflow_framework.so.2"}
 
-// libtensorflow returns the directory with TensorFlow's libraries: LIBTENSORFLOW if it is set, or else the cache. It
+// libraryDir returns the directory with TensorFlow's libraries: LIBTENSORFLOW if it is set, or else the cache. It
 // fills an empty cache from the wheel of the pinned release.
-func (s *setup) libtensorflow() (string, error) {
+func (s *setup) libraryDir() (string, error) {
 	if dir := os.Getenv("LIBTENSORFLOW"); dir != "" {
 		return filepath.Abs(dir)
 	}
@@ -51,12 +51,12 @@ func (s *setup) libtensorflow() (string, error) {
 		return "", err
 	}
 	defer os.RemoveAll(tmp)
-	file, err := s.fetch(tmp, w.platform, w.sum)
+	file, err := s.downloadWheel(tmp, w.platform, w.sum)
 	if err != nil {
 		return "", err
 	}
 	began := time.Now()
-	if err := unpack(file, filepath.Join(tmp, "lib")); err != nil {
+	if err := extractLibraries(file, filepath.Join(tmp, "lib")); err != nil {
 		return "", fmt.Errorf("unpack %s: %w", filepath.Base(file), err)
 	}
 	s.logDuration("unpack", began)
@@ -76,12 +76,12 @@ func hasAllLibraries(dir string) bool {
 	})
 }
 
-// fetch downloads the wheel with pip, using pip's configuration, and verifies its checksum.
-func (s *setup) fetch(dir, platform, sum string) (string, error) {
+// downloadWheel downloads the wheel with pip, using pip's configuration, and verifies its checksum.
+func (s *setup) downloadWheel(dir, platform, sum string) (string, error) {
 	began := time.Now()
 	python := cmp.Or(os.Getenv("TIDEMILL_PYTHON"), "python3")
 	// The Python version is arbitrary, because only the libraries are needed, and they are the same in all wheels.
-	if _, err := s.command(python, "-m", "pip", "download", "--quiet", "--disable-pip-version-check", "--no-deps", "--only-binary=:all:",
+	if _, err := s.commandOutput(python, "-m", "pip", "download", "--quiet", "--disable-pip-version-check", "--no-deps", "--only-binary=:all:",
 		"--implementation", "cp", "--python-version", "311", "--abi", "cp311", "--platform", platform,
 		"--dest", dir, "tensorflow-cpu=="+release); err != nil {
 		return "", fmt.Errorf("fetch tensorflow-cpu %s: %w (install pip, or set LIBTENSORFLOW to the directory of libtensorflow_cc.so.2)", release, err)
@@ -109,8 +109,8 @@ func (s *setup) fetch(dir, platform, sum string) (string, error) {
 	return found[0], nil
 }
 
-// unpack extracts the libraries from a wheel into dir.
-func unpack(wheel, dir string) error {
+// extractLibraries extracts the libraries from a wheel into dir.
+func extractLibraries(wheel, dir string) error {
 	z, err := zip.OpenReader(wheel)
 	if err != nil {
 		return err
@@ -125,7 +125,7 @@ func unpack(wheel, dir string) error {
 		if f.Name != "tensorflow/"+name || !slices.Contains(libraries, name) {
 			continue
 		}
-		if err := extract(f, filepath.Join(dir, name)); err != nil {
+		if err := extractZipEntry(f, filepath.Join(dir, name)); err != nil {
 			return err
 		}
 		missing = slices.DeleteFunc(missing, func(m string) bool { return m == name })
@@ -136,7 +136,7 @@ func unpack(wheel, dir string) error {
 	return nil
 }
 
-func extract(f *zip.File, to string) (err error) {
+func extractZipEntry(f *zip.File, to string) (err error) {
 	in, err := f.Open()
 	if err != nil {
 		return err

@@ -61,7 +61,7 @@ func run(moto, gcs string, args []string) error {
 	if err := requestWithRetry(ctx, http.MethodPut, "http://127.0.0.1:"+s3+"/chaos"); err != nil {
 		return err
 	}
-	one, stop, err := oneWriter(s3)
+	one, stop, err := startSerializingProxy(s3)
 	if err != nil {
 		return err
 	}
@@ -76,9 +76,9 @@ func run(moto, gcs string, args []string) error {
 	return cmd.Run()
 }
 
-// oneWriter starts a proxy for moto that serializes modifying requests, and returns the proxy's address. moto checks
+// startSerializingProxy starts a proxy for moto that serializes modifying requests, and returns the proxy's address. moto checks
 // for an object and writes it in two steps, so two concurrent create-only writes could both succeed, unlike on S3.
-func oneWriter(port string) (address string, stop func(), err error) {
+func startSerializingProxy(port string) (address string, stop func(), err error) {
 	to, err := url.Parse("http://127.0.0.1:" + port)
 	if err != nil {
 		return "", nil, err

@@ -22,13 +22,13 @@ type directColumn struct {
 	group int // index of the next row group to read
 	chunk pq.ColumnChunkReader
 
-	scratch   *flatBuffers // nil for an INT96 column
-	lastBytes int          // size of the previous batch's texts
+	scratch   *directColumnScratch // nil for an INT96 column
+	lastBytes int                  // size of the previous batch's texts
 }
 
 // directColumns returns the columns that this package converts itself, and the leaf indexes of all other columns.
 func directColumns(f *pq.Reader, schema *arrow.Schema) (cols []*directColumn, others []int) {
-	scratch := new(flatBuffers)
+	scratch := new(directColumnScratch)
 	for leaf := range f.MetaData().Schema.NumColumns() {
 		c := f.MetaData().Schema.Column(leaf)
 		at := schema.FieldIndices(c.Name())
@@ -40,7 +40,7 @@ func directColumns(f *pq.Reader, schema *arrow.Schema) (cols []*directColumn, ot
 		if c.PhysicalType() == parquet.Types.Int96 {
 			col.field.Type = int96Type
 		} else {
-			col.field.Type, col.scratch = flatType(c.PhysicalType(), col.field.Type), scratch
+			col.field.Type, col.scratch = directColumnType(c.PhysicalType(), col.field.Type), scratch
 		}
 		if col.field.Type == nil {
 			others = append(others, leaf)
@@ -79,8 +79,8 @@ func (m *directColumn) read(n int, mem memory.Allocator) (arrow.Array, error) {
 	return m.readNumbers(n)
 }
 
-// insertDirect returns rec, which holds the other columns, with the next values of cols inserted at their positions.
-func insertDirect(rec arrow.RecordBatch, cols []*directColumn, schema *arrow.Schema, mem memory.Allocator) (arrow.RecordBatch, error) {
+// insertDirectColumns returns rec, which holds the other columns, with the next values of cols inserted at their positions.
+func insertDirectColumns(rec arrow.RecordBatch, cols []*directColumn, schema *arrow.Schema, mem memory.Allocator) (arrow.RecordBatch, error) {
 	all := slices.Clone(rec.Columns())
 	for _, m := range cols { // the columns are in schema order, so each insertion position is correct
 		a, err := m.read(int(rec.NumRows()), mem)

@@ -20,15 +20,15 @@ var registerCodecs = sync.OnceFunc(func() {
 		compress.RegisterCodec(compress.Codecs.Lz4, lz4Codec{raw})
 	}
 	if snappy, err := compress.GetCodec(compress.Codecs.Snappy); err == nil {
-		compress.RegisterCodec(compress.Codecs.Snappy, emptyCodec{snappy})
+		compress.RegisterCodec(compress.Codecs.Snappy, emptyPageCodec{snappy})
 	}
 })
 
-// emptyCodec decodes a zero-length page as a page without values. Some programs write such pages.
-type emptyCodec struct{ compress.Codec }
+// emptyPageCodec decodes a zero-length page as a page without values. Some programs write such pages.
+type emptyPageCodec struct{ compress.Codec }
 
 // DecodeWithError implements compress.ErrorCodec.
-func (c emptyCodec) DecodeWithError(dst, src []byte) ([]byte, error) {
+func (c emptyPageCodec) DecodeWithError(dst, src []byte) ([]byte, error) {
 	if len(src) == 0 {
 		return dst[:0], nil
 	}

@@ -16,8 +16,8 @@ import (
 // The library turns pages into Arrow arrays with a builder call per value, and for a column of categories it builds a
 // dictionary again. This file writes the commonest columns straight into Arrow buffers instead.
 
-// flatType returns the type in which this file reads a top-level column, or nil if the library has to read it.
-func flatType(physical parquet.Type, t arrow.DataType) arrow.DataType {
+// directColumnType returns the type in which this file reads a top-level column, or nil if the library has to read it.
+func directColumnType(physical parquet.Type, t arrow.DataType) arrow.DataType {
 	isText := func(t arrow.DataType) bool {
 		return physical == parquet.Types.ByteArray && (t.ID() == arrow.STRING || t.ID() == arrow.LARGE_STRING)
 	}
@@ -30,8 +30,8 @@ func flatType(physical parquet.Type, t arrow.DataType) arrow.DataType {
 	return nil
 }
 
-// flatBuffers is the scratch memory that the columns of one file share.
-type flatBuffers struct {
+// directColumnScratch is the scratch memory that the columns of one file share.
+type directColumnScratch struct {
 	levels []int16
 	texts  []parquet.ByteArray
 	ends   []int64

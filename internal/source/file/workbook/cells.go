@@ -66,7 +66,7 @@ func (c *cellReader) convertToText(rows [][]string, top int) error {
 			var err error
 			if text == "" {
 				// The title, the header and a final row of totals do not count as data.
-				err = c.checkEmpty(cellName(k, i), i > top && (i < len(rows)-1 || i == top+1))
+				err = c.checkUncomputedFormula(cellName(k, i), i > top && (i < len(rows)-1 || i == top+1))
 			} else {
 				row[k], err = c.value(k, i, text)
 			}
@@ -78,23 +78,23 @@ func (c *cellReader) convertToText(rows [][]string, top int) error {
 	return nil
 }
 
-// formulaError is a cell whose formula has no stored result.
-type formulaError struct{ cell string }
+// missingFormulaResultError is a cell whose formula has no stored result.
+type missingFormulaResultError struct{ cell string }
 
-func (e *formulaError) Error() string {
+func (e *missingFormulaResultError) Error() string {
 	return "cell " + e.cell + " has a formula without a stored result"
 }
 
-// checkEmpty checks whether an empty cell has a formula without a stored result. That is an error in a data cell, and a
+// checkUncomputedFormula checks whether an empty cell has a formula without a stored result. That is an error in a data cell, and a
 // notice elsewhere.
-func (c *cellReader) checkEmpty(cell string, data bool) error {
+func (c *cellReader) checkUncomputedFormula(cell string, data bool) error {
 	formula, err := c.f.GetCellFormula(c.sheet, cell)
 	if err != nil || formula == "" {
 		return err
 	}
 	kind, err := c.f.GetCellType(c.sheet, cell)
 	if err == nil && data && kind != excelize.CellTypeFormula { // with CellTypeFormula, the stored result may be an empty string
-		return &formulaError{cell}
+		return &missingFormulaResultError{cell}
 	}
 	c.notice(cell, "formulas with an empty or no stored result, as in cell %s, are missing values")
 	return err

@@ -61,7 +61,7 @@ func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error)
 		names = []string{sheet}
 	}
 	named := sheet != ""
-	sheet, rows, err := choose(f, names)
+	sheet, rows, err := chooseSheet(f, names)
 	if err == nil && rows == nil {
 		return nil, damaged("the workbook has no sheet with cells", "")
 	}
@@ -69,7 +69,7 @@ func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error)
 	if err == nil {
 		s, err = writeCSV(f, sheet, rows)
 	}
-	if formula, ok := errors.AsType[*formulaError](err); ok {
+	if formula, ok := errors.AsType[*missingFormulaResultError](err); ok {
 		return nil, damaged("sheet %q: %v", "open the workbook in a spreadsheet program and save it, or write values instead of formulas", sheet, formula)
 	}
 	if err != nil {
@@ -85,9 +85,9 @@ func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error)
 	return s, nil
 }
 
-// choose returns the first sheet that contains a table, or else the first that has any cells. rows is nil if all are
+// chooseSheet returns the first sheet that contains a table, or else the first that has any cells. rows is nil if all are
 // empty. If there are several sheets, hidden ones are skipped.
-func choose(f *excelize.File, names []string) (sheet string, rows [][]string, err error) {
+func chooseSheet(f *excelize.File, names []string) (sheet string, rows [][]string, err error) {
 	for _, s := range names {
 		if visible, err := f.GetSheetVisible(s); len(names) > 1 && (err != nil || !visible) {
 			continue

@@ -1,0 +1,52 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/learn"
+	"github.com/tidemill/tidemill/internal/progress"
+)
+
+// showAlertReasons prints the commonest reasons of alerts.
+func showAlertReasons(w io.Writer, reasons []progress.AlertReasonCount) {
+	if len(reasons) == 0 {
+		return
+	}
+	var lines [][]string
+	for _, r := range reasons {
+		lines = append(lines, []string{display.Count(r.Alerts), display.Clip(r.ColumnCause.String(), 80)})
+	}
+	fmt.Fprintln(w)
+	display.Table(w, "ALERTS LARGEST-REASON", lines)
+}
+
+// showAlerts prints a job's rate of alerts and their commonest reasons, as rows of its status.
+func showAlerts(row func(name, format string, args ...any), a *progress.AlertSummary) {
+	const shown = 3
+	row("alerts", "%s", a)
+	var reasons []string
+	for _, r := range a.Reasons[:min(len(a.Reasons), shown)] {
+		reasons = append(reasons, fmt.Sprintf("%s (%d)", r.ColumnCause, r.Alerts))
+	}
+	if reasons != nil {
+		row("reasons", "%s", strings.Join(reasons, "; "))
+	}
+}
+
+// showUnusualRows prints the alerts and the most unusual rows of a table that learn has scored.
+func showUnusualRows(w io.Writer, r *learn.Result) {
+	a := r.Alerts
+	fmt.Fprintf(w, "\n%s: %s rows, %s alerts (%s; the budget is %s)\n",
+		r.Model, display.Count(a.Rows), display.Count(a.Alerts), progress.FormatAlertRate(a.Rate()), progress.FormatAlertRate(a.Budget.Share()))
+	var lines [][]string
+	for _, u := range r.Unusual {
+		lines = append(lines, []string{display.Count(u.Row), fmt.Sprintf("%.1f", u.Score), progress.FormatAlertRate(u.Tail), u.Why})
+	}
+	display.Table(w, "ROW SCORE AS-UNUSUAL WHY", lines)
+	if r.Output != "" {
+		fmt.Fprintf(w, "\nAll rows with their scores are in %s\n", r.Output)
+	}
+}

@@ -1,0 +1,117 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill/bench"
+	"github.com/tidemill/tidemill/internal/cli/display"
+)
+
+// printOnlineQualityTable prints the results of the "stream" comparison as a table, with one row per data set.
+func printOnlineQualityTable(w io.Writer, results []bench.QualityResult) {
+	var rows [][]string
+	for _, r := range results {
+		row := append([]string{r.Set}, slices.Repeat([]string{"–"}, 7)...)
+		if s := r.Stream; s != nil {
+			row[1] = display.Count(int64(s.Rows))
+			if s.Loss != nil {
+				row[2], row[3] = display.Short(*s.Loss), fmt.Sprintf("%.0f %%", 100*s.Stale)
+			}
+			for i, peer := range []string{"constant", "last label", "River", "LightGBM"} {
+				if loss, ok := lowestPeerLoss(s.Peers, peer); ok {
+					row[4+i] = display.Short(loss)
+				}
+			}
+		}
+		rows = append(rows, append(row, cmp.Or(r.Error, r.Missing["stream"])))
+	}
+	display.Table(w, "SET PREDICTED SERVED STALE BASELINE LAST-LABEL BEST-RIVER LIGHTGBM NOTE", rows)
+}
+
+// lowestPeerLoss returns the least loss among the peers whose names begin with prefix.
+func lowestPeerLoss(peers map[string]float64, prefix string) (least float64, ok bool) {
+	for name, loss := range peers {
+		if strings.HasPrefix(name, prefix) && (!ok || loss < least) {
+			least, ok = loss, true
+		}
+	}
+	return least, ok
+}
+
+// printQualityTable prints a table with one row per data set.
+func printQualityTable(w io.Writer, results []bench.QualityResult) {
+	loss := func(x *float64) string {
+		if x == nil {
+			return "–"
+		}
+		return display.Short(*x)
+	}
+	several := slices.ContainsFunc(results, func(r bench.QualityResult) bool { return r.WorstServed != nil })
+	head := "SET ROWS LOSS BASELINE SERVED NEWEST BEHIND LATER BOOSTING BEST-PEER PEER"
+	if several {
+		head = "SET ROWS LOSS BASELINE SERVED WORST/BASELINE NEWEST BEHIND LATER BOOSTING BEST-PEER PEER"
+	}
+	var rows [][]string
+	for _, r := range results {
+		size, behind := "–", "–"
+		if r.Rows > 0 {
+			size = display.Count(r.Rows)
+		}
+		if r.BehindP50 != nil {
+			behind = display.Count(*r.BehindP50)
+		}
+		row := []string{r.Set, size, loss(r.Loss), loss(r.Constant), loss(r.ServedLoss)}
+		if several {
+			row = append(row, loss(r.WorstServed))
+		}
+		rows = append(rows, append(row, loss(r.NewestLoss), behind, loss(r.LaterLoss), loss(r.BoostingLoss), loss(r.PeerLoss), strings.TrimSpace(r.Peer+" "+r.Error)))
+	}
+	display.Table(w, head, rows)
+}
+
+// benchForecasts runs and prints the comparison "forecast".
+func (a *app) benchForecasts(ctx context.Context, cfg bench.QualityConfig) error {
+	results, err := bench.Forecasts(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	return a.printResult(results, func(w io.Writer) {
+		var rows [][]string
+		for _, r := range results {
+			row := []string{r.Set, r.Delay, display.Count(r.Rows)}
+			for _, loss := range []float64{r.Loss, r.Peers["statsforecast"], r.Peers["LightGBM"], r.Naive} {
+				row = append(row, display.Short(math.Sqrt(loss)))
+			}
+			for _, share := range r.Coverage {
+				row = append(row, fmt.Sprintf("%.0f %%", 100*share))
+			}
+			rows = append(rows, row)
+		}
+		display.Table(w, "SET HORIZON ROWS TIDEMILL STATSFORECAST LIGHTGBM SEASONAL-NAIVE IN-80% IN-95%", rows)
+	})
+}
+
+// benchAnomalies runs and prints the comparison "anomalies".
+func (a *app) benchAnomalies(ctx context.Context, cfg bench.QualityConfig) error {
+	results, err := bench.Anomalies(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	return a.printResult(results, func(w io.Writer) {
+		var rows [][]string
+		for _, r := range results {
+			row := []string{r.Set, display.Count(r.Rows)}
+			for _, d := range []bench.Detection{r.Detection, r.Peers["IsolationForest"], r.Peers["River"]} {
+				row = append(row, fmt.Sprintf("%.3f / %.3f", d.AUC, d.AveragePrecision))
+			}
+			rows = append(rows, row)
+		}
+		display.Table(w, "SET ROWS TIDEMILL ISOLATION-FOREST RIVER", rows)
+	})
+}

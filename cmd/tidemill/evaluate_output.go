@@ -1,0 +1,155 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/tidemill/tidemill/internal/chart"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
+	"github.com/tidemill/tidemill/internal/evaluator"
+)
+
+// showEvaluation prints the metrics as tables.
+func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
+	who := "version " + strconv.FormatInt(e.Version, 10)
+	if e.Version == 0 {
+		who = "the baseline, which serves in place of a version"
+	}
+	fmt.Fprintf(w, "%s, %s, on %s rows\n", e.Model, who, display.Count(e.Rows))
+	for _, remark := range e.Remarks(display.Count) {
+		display.Paragraph(w, "  ", display.EscapeCell(remark))
+	}
+	var lines [][]string
+	line := func(what string, v, constant *float64) {
+		if v != nil {
+			lines = append(lines, []string{what, display.FormatNumber(v), display.FormatNumber(constant)})
+		}
+	}
+	line("log loss", e.LogLoss, e.ConstantLogLoss)
+	line("AUC", e.AUC, nil)
+	line("average precision", e.AveragePrecision, e.PositiveRate)
+	line("accuracy", e.Accuracy, nil)
+	line("precision of "+e.Positive, e.Precision, nil)
+	line("recall of "+e.Positive, e.Recall, nil)
+	line("RMSE", e.RMSE, e.ConstantRMSE)
+	line("mean absolute error", e.MAE, nil)
+	line("mean error", e.MeanError, nil)
+	line("R²", e.R2, nil)
+	if lines != nil {
+		display.Table(w, "METRIC MODEL BASELINE", lines)
+	}
+	if e.Budgets != nil {
+		head, budgets := e.AlertBudgetTable(display.FormatNumber)
+		fmt.Fprintln(w)
+		display.Table(w, strings.ToUpper(strings.Join(head, " ")), budgets)
+		showAlertReasons(w, e.Reasons)
+	}
+	if q := e.Quantiles; q != nil {
+		fmt.Fprintln(w)
+		display.PrintTable(w, []string{"RANGE", "EXPECTED", "COVERAGE", "MEAN-WIDTH"}, chart.CoverageTableRows(q))
+		fmt.Fprintf(w, "mean pinball loss: %s\n", display.FormatNumber(&q.Pinball))
+	}
+	showThresholds(w, e)
+	showThresholdsForGoals(w, e)
+	if len(e.Calibration) > 0 {
+		lines = nil
+		for _, b := range e.Calibration {
+			lines = append(lines, []string{fmt.Sprintf("%.1f to %.1f", b.From, b.To), display.Count(b.Rows), display.FormatNumber(&b.Mean), display.FormatNumber(&b.True)})
+		}
+		fmt.Fprintf(w, "\nCalibration: predicted probability and observed rate of %s\n", e.Positive)
+		display.Table(w, "PROBABILITY ROWS PREDICTED OBSERVED", lines)
+	}
+	if len(e.Classes) > 0 {
+		lines = nil
+		for _, c := range e.Classes {
+			lines = append(lines, []string{display.Clip(c.Class, 40), display.Count(c.Rows), display.FormatNumber(c.Precision), display.FormatNumber(c.Recall), display.FormatNumber(c.F1), display.FormatNumber(c.AUC)})
+		}
+		fmt.Fprintln(w)
+		display.Table(w, "CLASS ROWS PRECISION RECALL F1 AUC", lines)
+	}
+	showSliceMetrics(w, e)
+	showImportance(w, e)
+}
+
+func showThresholds(w io.Writer, e *evaluator.Evaluation) {
+	if len(e.Thresholds) == 0 {
+		return
+	}
+	var lines [][]string
+	for _, t := range slices.Concat(e.LowThresholds, e.Thresholds) {
+		lines = append(lines, []string{display.FormatNumber(&t.At), display.FormatNumber(t.Precision), display.FormatNumber(t.Recall), display.FormatNumber(&t.Share)})
+	}
+	fmt.Fprintf(w, "\nPrecision and recall of %s by threshold (%s positive rows)\n", e.Positive, display.Count(*e.Positives))
+	display.Table(w, "THRESHOLD PRECISION RECALL FLAGGED", lines)
+}
+
+func showThresholdsForGoals(w io.Writer, e *evaluator.Evaluation) {
+	if len(e.Choices) == 0 {
+		return
+	}
+	var lines [][]string
+	for _, c := range e.Choices {
+		line := []string{fmt.Sprintf("%s %v", c.Metric, c.Wanted), "none", "–", "–", "–"}
+		if t := c.Threshold; t != nil {
+			line = append(line[:1], strconv.FormatFloat(t.At, 'g', -1, 64), display.FormatNumber(&t.Precision), display.FormatNumber(&t.Recall), display.FormatNumber(&t.Share))
+		}
+		lines = append(lines, line)
+	}
+	fmt.Fprintln(w)
+	display.Table(w, "GOAL THRESHOLD PRECISION RECALL FLAGGED", lines)
+}
+
+func showSliceMetrics(w io.Writer, e *evaluator.Evaluation) {
+	if len(e.Slices) == 0 {
+		return
+	}
+	shown := e.Slices
+	if shown[0].From == nil { // limit the number of categorical groups; numeric bins are always all shown
+		shown = shown[:min(len(shown), groupsShown)]
+	}
+	var (
+		head  string
+		lines [][]string
+	)
+	for _, s := range shown {
+		line := []string{display.Clip(s.Value, 40), display.Count(s.Rows)}
+		switch {
+		case e.RMSE != nil:
+			head, line = "RMSE BASELINE MAE MEAN-ERROR", append(line, display.FormatNumber(s.RMSE), display.FormatNumber(s.ConstantRMSE), display.FormatNumber(s.MAE), display.FormatNumber(s.MeanError))
+		case e.Budgets != nil:
+			head, line = "POSITIVES AUC AVERAGE-PRECISION", append(line, display.Count(*s.Positives), display.FormatNumber(s.AUC), display.FormatNumber(s.AveragePrecision))
+		case s.Positives != nil:
+			head = "POSITIVES LOG-LOSS BASELINE AUC AVERAGE-PRECISION ACCURACY"
+			line = append(line, display.Count(*s.Positives), display.FormatNumber(s.LogLoss), display.FormatNumber(s.ConstantLogLoss), display.FormatNumber(s.AUC), display.FormatNumber(s.AveragePrecision), display.FormatNumber(s.Accuracy))
+		default:
+			head, line = "LOG-LOSS BASELINE AUC ACCURACY", append(line, display.FormatNumber(s.LogLoss), display.FormatNumber(s.ConstantLogLoss), display.FormatNumber(s.AUC), display.FormatNumber(s.Accuracy))
+		}
+		lines = append(lines, line)
+	}
+	fmt.Fprintln(w)
+	display.PrintTable(w, append([]string{e.By, "ROWS"}, strings.Fields(head)...), lines)
+	if more := len(e.Slices) - len(shown); more > 0 {
+		fmt.Fprintf(w, "%d more values: --json lists them\n", more)
+	}
+	if e.MeanAUC != nil {
+		fmt.Fprintf(w, "mean AUC per %s: %s, weighted by rows (%s values with an AUC, %s rows)\n", e.By, display.FormatNumber(e.MeanAUC), display.Count(e.AUCValues), display.Count(e.AUCRows))
+	}
+	if r := e.Ranking; r != nil {
+		line := func(name string, m *evalmetrics.RankMetrics) []string {
+			return []string{name, display.FormatNumber(&m.NDCG), display.FormatNumber(&m.NDCGAt10), display.FormatNumber(&m.MRR)}
+		}
+		lines = [][]string{line("model", &r.RankMetrics)}
+		if r.Popular != nil {
+			lines = append(lines, line("most popular "+r.Item, r.Popular))
+		}
+		fmt.Fprintf(w, "\nOrder of the rows of each %s (%s values with two rows and a label above 0)\n", e.By, display.Count(r.Groups))
+		display.Table(w, "RANKED-BY NDCG NDCG@10 MRR", lines)
+	}
+}
+
+// groupsShown is the maximum number of values of --by that are printed.
+const groupsShown = 20

@@ -1,0 +1,92 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// showBadRowCounts prints the counts of a job's skipped rows, bad rows and dead letters.
+func showBadRowCounts(row func(name, format string, args ...any), st jobs.Status) {
+	b := st.Bad
+	if deleted, updated := b.Counts[tidemill.Deleted], b.Counts[tidemill.Updated]; deleted+updated > 0 {
+		row("skipped", "%s deletes and tombstones, %s updates", display.Count(deleted), display.Count(updated))
+	}
+	if n := b.Counts[tidemill.OtherType]; n > 0 {
+		row("skipped", "%s records of other types than stream.kafka.message", display.Count(n))
+	}
+	if n := b.Counts[tidemill.Repeated]; n > 0 {
+		row("skipped", "%s repeats of an earlier id", display.Count(n))
+	}
+	if n := b.Counts[tidemill.Earlier]; n > 0 {
+		row("skipped", "%s rows before stream.from_event_time", display.Count(n))
+	}
+	if st.BadRows == 0 {
+		return
+	}
+	var by []string
+	for _, cause := range tidemill.BadCauses() {
+		if n := b.Counts[cause]; n > 0 {
+			by = append(by, fmt.Sprintf("%s %s", cause, display.Count(n)))
+		}
+	}
+	what := fmt.Sprintf("%s; the job pauses beyond %s", strings.Join(by, ", "), b.Max)
+	if b.Accepted > 0 {
+		what += fmt.Sprintf(", not counting %s that were accepted", display.Count(b.Accepted))
+	}
+	row("bad rows", "%s", what)
+	where := "none yet"
+	if b.Topic != "" {
+		where = fmt.Sprintf("%s in topic %s", display.Count(b.Letters), b.Topic)
+	}
+	if b.Waiting > 0 {
+		where += fmt.Sprintf(", %s not yet written", display.Count(int64(b.Waiting)))
+	}
+	if b.Trouble != "" {
+		where += ": " + b.Trouble
+	}
+	row("dead rows", "%s", where)
+}
+
+// showPipe prints the input, the output and the counts of a pipe, a SQL job that reads one topic and fills another.
+func showPipe(row func(name, format string, args ...any), st jobs.Status) {
+	row("reads", "topic %s, %s rows", st.Topic, display.Count(st.Examples))
+	if rows, seconds := totalLag(st.Lag); rows > 0 {
+		row("behind", "%s rows; the oldest has waited %.0f s", display.Count(rows), seconds)
+	}
+	row("fills", "topic %s, %s rows (approximate: a crash loses counts, but no rows)", st.Pipe.Into, display.Count(st.Pipe.Written))
+	if st.Pipe.Labels != "" {
+		row("labels", "topic %s", st.Pipe.Labels)
+	}
+	if n := st.Pipe.Waiting; n > 0 {
+		row("waiting", "%s rows, whose labels may still arrive", display.Count(n))
+	}
+	for _, text := range wire.DescribeOmittedRows(st.Pipe.LeftOut) {
+		row("left out", "%s", text)
+	}
+	for _, why := range slices.Sorted(maps.Keys(st.Pipe.OddLabels)) {
+		row("odd labels", "%s %s", display.Count(st.Pipe.OddLabels[why]), map[string]string{
+			"early": "arrived before their row", "outside": "arrived after the join's interval", "late": "arrived after their row was written", "lone": "have no row",
+		}[why])
+	}
+	for _, column := range slices.Sorted(maps.Keys(st.Pipe.NotNumbers)) {
+		row("missing", "%s values of %s, because the computed value is not a number", display.Count(st.Pipe.NotNumbers[column]), expr.QuoteIdentifier(column))
+	}
+	for _, model := range slices.Sorted(maps.Keys(st.Pipe.Versions)) {
+		by := display.Version(st.Pipe.Versions[model])
+		if st.Pipe.Versions[model] == 0 {
+			by = "the baseline, since no version does better"
+		}
+		row("scores", "by %s: %s", model, by)
+	}
+	if len(st.Partitions) > 0 {
+		row("runs", "on %s", st.Partitions[0])
+	}
+}

@@ -1,0 +1,89 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/learn"
+	"github.com/tidemill/tidemill/internal/errtext"
+	"github.com/tidemill/tidemill/internal/numtext"
+	"github.com/tidemill/tidemill/internal/registry"
+)
+
+// printLearnResult prints the result of learn.
+func (a *app) printLearnResult(r *learn.Result, label string) error {
+	r.Reason = a.commands.rewrite(r.Reason)
+	for i := range r.Notes {
+		r.Notes[i] = a.commands.rewrite(r.Notes[i])
+	}
+	return a.printResult(r, func(w io.Writer) {
+		showInferredColumnUses(w, r.Status.Choice)
+		for _, n := range r.RunNotes {
+			display.Paragraph(w, "  note: ", n)
+		}
+		if r.Alerts != nil {
+			showUnusualRows(w, r)
+		} else {
+			showServedAndProgressiveLoss(w, r, label)
+		}
+		showChampionAndExamples(w, r)
+		if r.JobFile != "" {
+			fmt.Fprintf(w, "\nThe job file with all inferred settings is %s\n", r.JobFile)
+		}
+	})
+}
+
+// showServedAndProgressiveLoss prints the served loss, and below it the progressive loss.
+func showServedAndProgressiveLoss(w io.Writer, r *learn.Result, label string) {
+	fmt.Fprintf(w, "\n%s: trained on %s rows, %s rows/s\n", r.Model, display.Count(r.Rows), display.Count(int64(r.RowsPerSecond)))
+	if r.Served != nil {
+		display.Paragraph(w, "  served       ", r.Served.String())
+	}
+	p, u := r.Status.Progress, numtext.LossUnit{Regression: r.Task == tidemill.Regression}
+	fmt.Fprintf(w, "  progressive  %s %s, baseline %s (ratio %.3f), on all rows, each predicted just before it was trained on\n", u.Name(), display.Short(u.ConvertLoss(r.Loss)), display.Short(u.ConvertLoss(r.ConstantLoss)), u.ConvertLossRatio(p.NE))
+	if r.Task != tidemill.Regression {
+		fmt.Fprintf(w, "               accuracy %s; repeating the last label: %s\n", display.Percent(p.Accuracy), display.Percent(p.NoChangeAccuracy))
+	}
+	display.Paragraph(w, "", "\n"+r.Verdict)
+	if s := r.Served; s != nil && r.Task == tidemill.Regression {
+		fmt.Fprintf(w, "The RMSE of %q is %s; the baseline, which predicts the mean, has %s.\n", label, display.Short(u.ConvertLoss(learn.ModelLoss(s))), display.Short(u.ConvertLoss(s.Baseline)))
+	}
+	fmt.Fprint(w, r.LeakWarning)
+}
+
+// showChampionAndExamples prints the champion, its evidence and example requests. If no version serves, it prints the reason.
+func showChampionAndExamples(w io.Writer, r *learn.Result) {
+	st, v := &r.Status, r.Version
+	switch {
+	case v == nil:
+		fmt.Fprintf(w, "\nNo version was created: %s rows are too few.\n", display.Count(st.Examples))
+		return
+	case !v.Serves:
+		display.Paragraph(w, "", fmt.Sprintf("\nNo version serves yet. Version %d is %s: %s", v.Number, v.Decision, v.Reason))
+		if !strings.Contains(v.Reason, "tidemill promote") {
+			fmt.Fprintf(w, "To serve it anyway: tidemill promote %s@%d\n", st.Model, v.Number)
+		}
+		return
+	}
+	if v.Provisional || v.By != registry.ChampionGate || baselineCheckValues(v.Evidence) == nil {
+		display.Paragraph(w, "", fmt.Sprintf("\nVersion %d serves: %s", v.Number, v.Reason))
+	} else {
+		display.Paragraph(w, "", fmt.Sprintf("\nVersion %d serves: it passed the gate. For the evidence, run: tidemill explain %s", v.Number, st.Model))
+	}
+	predict, curl, err := r.Example.Predict, r.Example.Curl, r.Example.Err
+	if err != nil {
+		fmt.Fprintf(w, "\nThe model does not answer requests yet: %s\n", errtext.StripErrorKinds(err.Error()))
+		return
+	}
+	if r.NodeStops {
+		fmt.Fprintf(w, "\nServe it and request a prediction:\n  tidemill start\n  %s\n", predict)
+		return // omit the curl command, because the next node may have another address
+	}
+	fmt.Fprintf(w, "\nRequest a prediction:\n  %s\n", predict)
+	if curl != "" {
+		fmt.Fprintf(w, "  %s\n", curl)
+	}
+}

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/source/file/workbook"
+)
+
+// addTextLayoutFlags adds the flags that override the detected layout of text files.
+func addTextLayoutFlags(cmd *cobra.Command, o *file.Options) {
+	fl := cmd.Flags()
+	o.Workbook, o.Parquet = workbook.CSV, parquet.Open
+	fl.StringVar(&o.Sheet, "sheet", "", "sheet of an Excel workbook (default the first one with a table)")
+	fl.BoolVar(&o.NoHeader, "no-header", false, "the first line of csv and tsv is data; columns are named c0, c1, …")
+	fl.BoolVar(&o.Header, "header", false, "always treat the first line of csv and tsv as the header")
+	fl.StringSliceVar(&o.Missing, "missing", nil, "words in csv and tsv that mean a missing value in any column, such as NA,?")
+	fl.StringVar(&o.Encoding, "encoding", "", "encoding of a text file, such as iso-8859-2 or shift_jis (default: detected)")
+	fl.Var(decimalSeparatorFlag{&o.Decimal}, "decimal", "decimal mark of csv and tsv, point or comma (default: detected per column)")
+	fl.Var(dateOrderFlag{&o.Dates}, "dates", "order of dates such as 01/02/2024: dmy (1 February) or mdy (default: detected per column)")
+	groupFlags(cmd, inputGroup, "sheet", "no-header", "header", "missing", "encoding", "decimal", "dates")
+	_ = cmd.RegisterFlagCompletionFunc("decimal", cobra.FixedCompletions([]string{"point", "comma"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("dates", cobra.FixedCompletions([]string{string(file.DayFirst), string(file.MonthFirst)}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("encoding", cobra.NoFileCompletions)
+}
+
+// decimalSeparatorFlag is the value of --decimal: point or comma.
+type decimalSeparatorFlag struct{ mark *byte }
+
+func (decimalSeparatorFlag) Type() string { return "string" }
+
+func (f decimalSeparatorFlag) String() string {
+	if f.mark == nil || *f.mark == 0 {
+		return ""
+	}
+	return string(*f.mark)
+}
+
+func (f decimalSeparatorFlag) Set(s string) error {
+	switch s {
+	case "point", ".":
+		*f.mark = '.'
+	case "comma", ",":
+		*f.mark = ','
+	default:
+		return fmt.Errorf("use point or comma")
+	}
+	return nil
+}
+
+// dateOrderFlag is the value of --dates: dmy or mdy.
+type dateOrderFlag struct{ order *file.DateOrder }
+
+func (dateOrderFlag) Type() string { return "string" }
+
+func (f dateOrderFlag) String() string {
+	if f.order == nil {
+		return ""
+	}
+	return string(*f.order)
+}
+
+func (f dateOrderFlag) Set(s string) error {
+	switch o := file.DateOrder(strings.ToLower(s)); o {
+	case file.DayFirst, file.MonthFirst:
+		*f.order = o
+		return nil
+	}
+	return fmt.Errorf("use dmy or mdy")
+}

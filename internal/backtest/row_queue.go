@@ -1,0 +1,113 @@
+package backtest
+
+import (
+	"math"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+)
+
+// A rowQueue holds a contender's usable rows until their labels have been learned. Rows are numbered from 0 in the order
+// of the history, and the queue holds the rows from first up to end. They are garbage-collected, so the queue never
+// calls Release.
+type rowQueue struct {
+	first, end int64
+	blocks     []block
+	// The following slices have one element per row, starting at row first.
+	ranks, times    []int64
+	labels, weights []float32
+	// For each row, answered holds the loss of the newest accepted model when the row was predicted, and prior holds
+	// the loss of the constant baseline at that time. Both are NaN for a row that no version has predicted. The value
+	// in prior is also NaN if the gate must not use the row to measure the loss under the label delay.
+	answered, prior []float32
+}
+
+// A block holds consecutive rows of a queue, with their windowed aggregates.
+type block struct {
+	first int64
+	rows  arrow.RecordBatch
+}
+
+// add appends rows. weights is empty if all weights are 1.
+func (q *rowQueue) add(rows arrow.RecordBatch, ranks, times []int64, labels, weights []float32) {
+	if len(ranks) == 0 {
+		return
+	}
+	if len(weights) == 0 {
+		weights = slices.Repeat([]float32{1}, len(ranks))
+	}
+	q.blocks, q.end = append(q.blocks, block{q.end, rows}), q.end+int64(len(ranks))
+	q.ranks, q.labels, q.weights = append(q.ranks, ranks...), append(q.labels, labels...), append(q.weights, weights...)
+	unknown := slices.Repeat([]float32{float32(math.NaN())}, len(ranks))
+	q.times, q.answered, q.prior = append(q.times, times...), append(q.answered, unknown...), append(q.prior, unknown...)
+}
+
+// drop removes the blocks that end at or before the given row.
+func (q *rowQueue) drop(row int64) {
+	for len(q.blocks) > 0 && q.first+q.blocks[0].rows.NumRows() <= row {
+		n := q.blocks[0].rows.NumRows()
+		q.blocks[0] = block{}
+		q.first, q.blocks = q.first+n, q.blocks[1:]
+		q.ranks, q.times, q.labels, q.weights = q.ranks[n:], q.times[n:], q.labels[n:], q.weights[n:]
+		q.answered, q.prior = q.answered[n:], q.prior[n:]
+	}
+}
+
+// rank converts a row's number in the queue to its position in the whole history, which includes unusable rows.
+func (q *rowQueue) rank(row int64) int64 { return q.ranks[row-q.first] }
+
+// countBefore returns how many of the queue's rows precede the given position in the history, including rows that the queue
+// has already dropped.
+func (q *rowQueue) countBefore(rank int64) int64 {
+	i, _ := slices.BinarySearch(q.ranks, rank)
+	return q.first + int64(i)
+}
+
+// sliceRows returns the elements of one of the queue's slices for the rows from first up to next.
+func (q *rowQueue) sliceRows(values []float32, first, next int64) []float32 {
+	return values[first-q.first : next-q.first]
+}
+
+// blockOf returns the block that contains a row.
+func (q *rowQueue) blockOf(row int64) block {
+	i, found := slices.BinarySearchFunc(q.blocks, row, func(b block, row int64) int { return int(b.first - row) })
+	if !found {
+		i--
+	}
+	return q.blocks[i]
+}
+
+// rowScorer is the part of predict.Scorer and predict.Live that scores rows.
+type rowScorer interface {
+	Evaluate(rows arrow.RecordBatch) (predictions, losses []float32, err error)
+	Quantiles(predictions []float32, levels []float64) []float64
+}
+
+// modelOutputs are a model's predictions and losses on consecutive rows.
+type modelOutputs struct {
+	predictions, losses []float32
+	by                  rowScorer // the model that has computed them
+}
+
+// predictionsAt returns the predictions for the i-th row.
+func (o *modelOutputs) predictionsAt(i int) []float32 {
+	k := len(o.predictions) / len(o.losses)
+	return o.predictions[i*k : (i+1)*k]
+}
+
+// evaluate scores the rows from first up to next and stores the results in out, reusing its memory.
+func (q *rowQueue) evaluate(out *modelOutputs, by rowScorer, first, next int64) error {
+	out.predictions, out.losses, out.by = out.predictions[:0], out.losses[:0], by
+	for first < next {
+		b := q.blockOf(first)
+		end := min(next, b.first+b.rows.NumRows())
+		rows := b.rows.NewSlice(first-b.first, end-b.first)
+		predictions, losses, err := by.Evaluate(rows)
+		rows.Release()
+		if err != nil {
+			return err
+		}
+		out.predictions, out.losses, first = append(out.predictions, predictions...), append(out.losses, losses...), end
+	}
+	return nil
+}

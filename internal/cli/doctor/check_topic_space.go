@@ -1,0 +1,53 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/tidemill/tidemill/internal/diskspace"
+	"github.com/tidemill/tidemill/internal/process"
+)
+
+// checkTopicSpace examines the free space for topics, using the metrics of the node in the data directory.
+func (e *checker) checkTopicSpace(ctx context.Context) {
+	if !e.running || e.info.HTTP == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	resp, err := e.requestMetrics(ctx, http.MethodGet)
+	if err != nil {
+		return // a node that does not answer is reported by the cluster check instead
+	}
+	defer resp.Body.Close()
+	m, err := process.ParseMetrics(resp.Body)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		return
+	}
+	stored, bound := int64(m.Sum("tidemill_stream_stored_bytes")), int64(m.Sum("tidemill_stream_bound_bytes"))
+	if bound == 0 {
+		return // another node hosts the stream
+	}
+	largest := diskspace.TopicUsage{}
+	for _, s := range m {
+		if n := int64(s.Value); s.Name == "tidemill_topic_stay_bytes" && n > largest.Stay {
+			largest = diskspace.TopicUsage{Topic: s.Label("topic"), Job: s.Label("job"), Stay: n}
+		}
+	}
+	const detail = "%.1f of %.1f MiB are used"
+	mib := func(n int64) float64 { return float64(n) / (1 << 20) }
+	largestTopic, remedy := "", "give the stream more space (--max-store, --max-disk, a larger disk)"
+	if largest.Stay > 0 {
+		largestTopic = fmt.Sprintf("; topic %s keeps %.1f MiB, since %s", largest.Topic, mib(largest.Stay), largest.Why())
+		remedy = largest.AdviceToFreeSpace() + ", or " + remedy
+	}
+	switch diskspace.PlanRetention(diskspace.DiskMeasurement{Limit: bound, Stored: stored}).Level {
+	case diskspace.Full:
+		e.addFinding("stream", Fail, detail+", and new rows are refused%s", remedy, mib(stored), mib(bound), largestTopic)
+	case diskspace.Tight:
+		e.addFinding("stream", Warn, detail+"%s", remedy, mib(stored), mib(bound), largestTopic)
+	default:
+		e.addFinding("stream", OK, detail, "", mib(stored), mib(bound))
+	}
+}

@@ -1,0 +1,126 @@
+package learn
+
+import (
+	"context"
+	"encoding/csv"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
+)
+
+// maxExampleColumns is the maximum number of columns in an example request. For a wider table the example uses --file.
+const maxExampleColumns = 40
+
+// exampleCommands returns shell commands that request a prediction for a row of the table. curlLine is empty if the row cannot be
+// sent over HTTP.
+func (l *learnRun) exampleCommands(ctx context.Context, model string) (predict, curlLine string, err error) {
+	addr, err := l.Target.ServingAddress()
+	if err != nil {
+		return "", "", err
+	}
+	conn, err := l.Target.Dial(addr)
+	if err != nil {
+		return "", "", err
+	}
+	defer conn.Close()
+	about, err := connect.RetryWhileNotReady(ctx, connect.ReadyTimeout, func() (oipclient.ModelMetadata, error) { return oipclient.New(conn).Describe(ctx, model, "") })
+	if err != nil {
+		return "", "", err
+	}
+	inputs, row := about.Wants, l.table.ExampleValues()
+	if about.IsForecaster() && about.Time != "" { // without a time the request would be for the present, which may be beyond the horizon
+		at := time.UnixMilli(about.Watermark).Add(l.Job.Delay.Time).UTC().Format(time.RFC3339)
+		inputs, row[about.Time] = append(inputs, oipclient.Input{Name: about.Time, Datatype: "BYTES"}), strings.TrimSuffix(at, "T00:00:00Z")
+	}
+	var fields []string
+	type tensor struct {
+		Name     string `json:"name"`
+		Datatype string `json:"datatype"`
+		Shape    []int  `json:"shape"`
+		Data     []any  `json:"data"`
+	}
+	var tensors []tensor
+	for _, in := range inputs {
+		v, ok := row[in.Name]
+		if !ok || in.List {
+			continue
+		}
+		fields = append(fields, in.Name+"="+v)
+		if datatype, x, ok := jsonValue(in.Datatype, v); ok {
+			tensors = append(tensors, tensor{in.Name, datatype, []int{1}, []any{x}})
+		}
+	}
+	predict = fmt.Sprintf("tidemill predict %s --file %s", model, display.ShellQuoteIfNeeded(l.Table.Files[0]))
+	if len(fields) == len(inputs) && len(fields) <= maxExampleColumns {
+		var b strings.Builder
+		cw := csv.NewWriter(&b)
+		_ = cw.Write(fields)
+		cw.Flush()
+		if line := strings.TrimSuffix(b.String(), "\n"); !strings.Contains(line, "\n") {
+			predict = fmt.Sprintf("tidemill predict %s --row %s", model, display.ShellQuoteIfNeeded(line))
+		}
+	}
+	info, err := l.Target.Info()
+	if err != nil || len(tensors) != len(inputs) || len(tensors) > maxExampleColumns || info.ID != "" && info.HTTP == "" {
+		return predict, "", nil
+	}
+	http := info.HTTP
+	if http == "" {
+		http = node.DefaultHTTP
+	}
+	body, err := json.Marshal(map[string]any{"inputs": tensors})
+	if err != nil {
+		return predict, "", nil
+	}
+	return predict, fmt.Sprintf("%s/v2/models/%s/infer -d %s", curlPrefix(&l.Target, http), model, display.ShellQuote(string(body))), nil
+}
+
+// jsonValue converts a value from text to its JSON form in the Open Inference Protocol, and returns the datatype to send it
+// as.
+func jsonValue(datatype, v string) (as string, x any, ok bool) {
+	switch datatype {
+	case "BYTES":
+		return datatype, v, true
+	case "BOOL":
+		b, err := strconv.ParseBool(v)
+		return datatype, b, err == nil
+	case "FP64", "FP32", "FP16":
+		x, err := strconv.ParseFloat(v, 64)
+		return datatype, x, err == nil
+	}
+	if n, err := strconv.ParseInt(v, 10, 64); err == nil {
+		return datatype, n, true
+	}
+	// Send a time as text, because a number would need the unit of the topic's column.
+	_, err := tidemill.ParseTime(v)
+	return "BYTES", v, err == nil
+}
+
+// curlPrefix returns the start of a curl command for url, with the target's TLS files.
+func curlPrefix(p *connect.Target, url string) string {
+	if !p.Security.TLS() {
+		return "curl http://" + url
+	}
+	line := "curl"
+	for _, f := range []struct{ flag, file string }{{"cacert", p.Security.CA}, {"cert", p.Security.Cert}, {"key", p.Security.Key}} {
+		if f.file != "" {
+			line += " --" + f.flag + " " + display.ShellQuoteIfNeeded(f.file)
+		}
+	}
+	return line + " https://" + url
+}
+
+// ExampleCommands holds shell commands that request a prediction for a row of the table.
+type ExampleCommands struct {
+	Predict string
+	Curl    string // empty if the row cannot be sent over HTTP
+	Err     error  // set instead of the commands if the model does not answer yet
+}

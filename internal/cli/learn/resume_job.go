@@ -1,0 +1,192 @@
+package learn
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// submitOrReuse starts a job, or returns an earlier job that was trained on the same rows. It also returns the number of
+// examples that were trained before this call.
+func (l *learnRun) submitOrReuse(ctx context.Context, c *connect.Cluster, stream source.Stream, have int64) (st jobs.Status, before int64, err error) {
+	job := &jobs.Submission{File: "the job", UntilEnd: true}
+	requested := l.Job.Model
+	for i := 0; ; i++ {
+		name := requested
+		if i > 0 {
+			name = jobfile.Name(requested + "-" + cmp.Or(l.Job.Label, "anomalies"))
+		}
+		if i > 1 {
+			name = fmt.Sprintf("%s-%d", name, i)
+		}
+		l.Job.Model = name
+		was, err := connect.CallJobService(ctx, c, name, c.Jobs.Get)
+		if errors.Is(err, tidemill.ErrNotFound) {
+			break
+		}
+		if err != nil {
+			return st, 0, err
+		}
+		predicts, err := l.hasSameLabelOrKey(ctx, c, was)
+		if err != nil {
+			return st, 0, err
+		}
+		if !predicts {
+			continue
+		}
+		sameDelay, err := l.hasSameLabelDelay(ctx, c, was)
+		if err != nil {
+			return st, 0, err
+		}
+		if was.Topic != l.Job.Topic || !l.hasSameIgnoredColumns(was.Choice) || !sameDelay {
+			if !tidemill.JobOver(was.State) || !l.named && was.Topic == l.Job.Topic {
+				// Try the next name. The existing job is still training on another topic, or has the same rows with
+				// other columns or another delay.
+				continue
+			}
+			if !sameDelay {
+				l.notes = append(l.notes, fmt.Sprintf("model %s is trained again because the label delay has changed; its version numbers continue", name))
+				break
+			}
+			l.notes = append(l.notes, fmt.Sprintf("model %s is trained again because the rows or columns have changed; its version numbers continue", name))
+			reads, err := l.sameColumns(ctx, stream, was)
+			if err != nil {
+				return st, 0, err
+			}
+			if was.Snapshot > 0 && reads {
+				job.From.Name, job.From.Yes = fmt.Sprintf("%s/%d", name, was.Snapshot), true
+				l.Job.From, before, l.earlierRows = "earliest", was.Examples, was.Examples
+			}
+			break
+		}
+		learned := was.Cut.Rows()
+		switch {
+		case was.Alerts != nil && was.Alerts.Budget != l.Job.AlertBudget():
+			if !tidemill.JobOver(was.State) {
+				continue
+			}
+			l.notes = append(l.notes, fmt.Sprintf("model %s is trained again because the budget of alerts has changed; its version numbers continue", name))
+		case !tidemill.JobOver(was.State):
+			return was, was.Examples, nil
+		case was.State == tidemill.JobFinished && have == l.table.Rows() && learned == have:
+			l.notes = append(l.notes, "nothing is new: the model was already trained on these rows")
+			return was, was.Examples, nil
+		case was.State == tidemill.JobFinished && was.Snapshot > 0 && learned <= have:
+			job.From.Name, before = fmt.Sprintf("%s/%d", name, was.Snapshot), was.Examples
+			why := "the table has grown"
+			if learned < have {
+				why = "training was interrupted"
+			}
+			l.notes = append(l.notes, fmt.Sprintf("%s: %s rows were trained before, and %s are new", why, display.Count(learned), display.Count(l.table.Rows()-learned)))
+		}
+		break
+	}
+	if l.named && l.Job.Model != requested {
+		l.notes = append(l.notes, fmt.Sprintf("model %s predicts another label, has another task, or is still training, so the new model is named %s", requested, l.Job.Model))
+	}
+	st, err = l.submitJob(ctx, c, job)
+	l.submitted = err == nil
+	return st, before, err
+}
+
+// submitJob submits the job. If the cluster refuses the default label delay, start submits the job again without it. That
+// happens if the cluster runs an older release, or the job continues an earlier job whose training rules predate label
+// delays. An older trainer reports the delay only as an unknown key.
+func (l *learnRun) submitJob(ctx context.Context, c *connect.Cluster, job *jobs.Submission) (jobs.Status, error) {
+	job.YAML = l.Job.YAML()
+	sub, err := c.Submit(ctx, job)
+	if l.Job.Delay.Given || !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "delay") {
+		return sub.Status, err
+	}
+	l.Job.Delay = jobfile.DelayFlag{}
+	job.YAML = l.Job.YAML()
+	if sub, err = c.Submit(ctx, job); err == nil {
+		l.notes = append(l.notes, "the job uses an older edition of the rules, which assumes no label delay: the model may do worse on later rows than its loss suggests")
+	}
+	return sub.Status, err
+}
+
+// hasSameLabelDelay reports whether a job has the requested label delay. Without --delay, it is also true for a job whose
+// training rules predate label delays.
+func (l *learnRun) hasSameLabelDelay(ctx context.Context, c *connect.Cluster, st jobs.Status) (bool, error) {
+	s, err := submittedSpec(ctx, c, st.Job)
+	if err != nil {
+		return false, err
+	}
+	return s.Label.Delay == l.Job.Delay.Delay || !l.Job.Delay.Given && !edition.LabelDelay.In(s.Rules), nil
+}
+
+// submittedSpec returns the spec of a job.
+func submittedSpec(ctx context.Context, c *connect.Cluster, job string) (*tidemill.Spec, error) {
+	text, err := connect.CallJobService(ctx, c, job, c.Jobs.Spec)
+	if err != nil {
+		return nil, err
+	}
+	doc, err := spec.Parse([]byte(text), "the job")
+	if err != nil {
+		return nil, err
+	}
+	return doc.Spec, nil
+}
+
+// hasSameLabelOrKey reports whether a job has the requested label and task, or the requested key. Without --task, a job with an inferred task matches
+// even if the table now suggests another task.
+func (l *learnRun) hasSameLabelOrKey(ctx context.Context, c *connect.Cluster, st jobs.Status) (bool, error) {
+	if l.Job.Anomalies && st.Choice != nil && st.Alerts != nil {
+		s, err := submittedSpec(ctx, c, st.Job)
+		return err == nil && slices.Equal(s.Anomalies.By, l.Job.By), err
+	}
+	if l.Job.Anomalies || st.Choice == nil || !slices.ContainsFunc(st.Choice.Columns, func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsLabel && u.Name == l.Job.Label }) {
+		return false, nil
+	}
+	if l.Job.Task == "" && !autospec.IsLabelTypeGiven(st.Choice) {
+		return true, nil
+	}
+	s, err := submittedSpec(ctx, c, st.Job)
+	if err != nil {
+		return false, err
+	}
+	return cmp.Or(s.Label.Type, tidemill.Binary) == l.task, nil
+}
+
+// hasSameIgnoredColumns reports whether a job leaves out every column in l.Job.Ignore, and ignores no other column explicitly.
+func (l *learnRun) hasSameIgnoredColumns(c *tidemill.Choice) bool {
+	return !slices.ContainsFunc(c.Columns, func(u tidemill.ColumnUse) bool {
+		if slices.Contains(l.Job.Ignore, u.Name) {
+			return u.As != tidemill.AsLeftOut && u.As != tidemill.AsLabel
+		}
+		return autospec.IsExplicitlyIgnored(u)
+	})
+}
+
+// sameColumns reports whether the table has exactly the columns that a job learned from, with the same types and the same ones ignored.
+func (l *learnRun) sameColumns(ctx context.Context, stream source.Stream, st jobs.Status) (bool, error) {
+	columns := slices.DeleteFunc(slices.Clone(st.Choice.Columns), func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsCount || u.As == tidemill.AsEarlier })
+	schema := l.table.Schema()
+	if !l.hasSameIgnoredColumns(st.Choice) || len(columns) != schema.NumFields() || slices.ContainsFunc(columns, func(u tidemill.ColumnUse) bool { return !schema.HasField(u.Name) }) {
+		return false, nil
+	}
+	topic, err := stream.Open(ctx, st.Topic)
+	if errors.Is(err, tidemill.ErrNotFound) { // the old types are unknown, so assume that a schema file has changed them
+		return len(l.Table.Read.Columns) == 0, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	return err == nil && l.table.SameTypes(info.Schema), err
+}

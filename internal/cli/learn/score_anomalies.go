@@ -1,0 +1,141 @@
+package learn
+
+import (
+	"context"
+	"fmt"
+	"os"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/backtest"
+	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/engine/anomaly"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// This file scores the rows of a table for a job without a label.
+
+// createScoreTable creates the table of scores, so that a wrong name is reported before any training.
+func (l *learnRun) createScoreTable() (err error) {
+	switch {
+	case l.Output == "":
+		return nil
+	case !l.Job.Anomalies:
+		return tidemill.Invalid("--output needs --anomalies", "for the predictions of a label, run: tidemill predict MODEL --file FILE --output FILE")
+	}
+	out, missing := os.Stat(l.Output)
+	for _, name := range l.Table.Files {
+		if in, err := os.Stat(name); missing == nil && err == nil && os.SameFile(in, out) {
+			return tidemill.Invalid("--output would replace the input %s", "name another file", name)
+		}
+	}
+	l.output, err = input.CreateTable(l.Output, l.NewParquet)
+	return err
+}
+
+// closeScoreTable completes the table of scores, or removes it if err is not nil. Later calls only return err.
+func (l *learnRun) closeScoreTable(err error) error {
+	if out := l.output; out != nil {
+		l.output = nil
+		return out.Close(err)
+	}
+	return err
+}
+
+// scoreAnomalies scores all rows as the job with spec s has done while it trained, and adds the outcome to r.
+func (l *learnRun) scoreAnomalies(ctx context.Context, s *tidemill.Spec, r *Result) error {
+	places := l.table.Places()
+	var each func(arrow.RecordBatch, []backtest.AnomalyScore) error
+	var held []backtest.AnomalyScore // the scores of a reordered table, in the order of the files
+	switch next := 0; {
+	case l.output == nil:
+	case places == nil:
+		each = l.writeScoredRows
+	default:
+		held = make([]backtest.AnomalyScore, len(places))
+		each = func(_ arrow.RecordBatch, scores []backtest.AnomalyScore) error {
+			for _, one := range scores {
+				held[places[next]] = one
+				next++
+			}
+			return nil
+		}
+	}
+	scanner, err := backtest.NewAnomalyScanner(ctx, s, l.table.Schema(), each)
+	if err != nil {
+		return err
+	}
+	defer scanner.Close()
+
+	bar := l.Console.NewBar()
+	defer bar.Done()
+	err = l.table.Each(ctx, 0, nil, func(rows arrow.RecordBatch) error {
+		bar.Show(float64(scanner.Alerts.Rows)/float64(l.table.Rows()), "scoring the rows")
+		return scanner.Add(ctx, rows)
+	})
+	if err == nil {
+		err = scanner.Finish()
+	}
+	if err == nil && held != nil {
+		err = l.table.ForEachInFileOrder(ctx, func(rows arrow.RecordBatch) error {
+			scores := held[:rows.NumRows()]
+			held = held[len(scores):]
+			return l.writeScoredRows(rows, scores)
+		})
+	}
+	if err := l.closeScoreTable(err); err != nil {
+		return err
+	}
+
+	r.Alerts, r.Unusual, r.Output = &scanner.Alerts, scanner.Top, l.Output
+	for i := range r.Unusual {
+		if places != nil {
+			r.Unusual[i].Row = int64(places[r.Unusual[i].Row-1]) + 1
+		}
+	}
+	l.addAlertCaveats(r)
+	return nil
+}
+
+// addAlertCaveats adds the notes on what keeps a table from having the right alerts.
+func (l *learnRun) addAlertCaveats(r *Result) {
+	if r.Alerts.Rows < anomaly.FirstAlert {
+		l.notes = append(l.notes, fmt.Sprintf("alerts need at least %d rows; the scores of fewer are rough", anomaly.FirstAlert))
+	}
+	for _, p := range r.Status.Problems {
+		if p.Kind == wire.NoticeFull {
+			l.notes = append(l.notes, p.What+". Leave out columns of ids with --ignore")
+		}
+	}
+}
+
+// writeScoredRows appends rows with their scores to the output.
+func (l *learnRun) writeScoredRows(batch arrow.RecordBatch, scores []backtest.AnomalyScore) error {
+	fields := append([]arrow.Field{{Name: "prediction", Type: arrow.PrimitiveTypes.Float32, Nullable: true}}, predict.AnomalyOutputs()...)
+	if l.output.Schema() == nil {
+		if err := l.output.Begin(batch.Schema(), fields); err != nil {
+			return err
+		}
+	}
+	b := array.NewRecordBuilder(memory.DefaultAllocator, arrow.NewSchema(fields, nil))
+	defer b.Release()
+	for _, s := range scores {
+		if !s.Valid {
+			for _, column := range b.Fields() {
+				column.AppendNull()
+			}
+			continue
+		}
+		b.Field(0).(*array.Float32Builder).Append(s.Score)
+		b.Field(1).(*array.Float64Builder).Append(s.Tail)
+		b.Field(2).(*array.BooleanBuilder).Append(s.Alert)
+		b.Field(3).(*array.StringBuilder).Append(s.Why)
+	}
+	added := b.NewRecordBatch()
+	defer added.Release()
+	return l.output.Write(batch, added.Columns())
+}

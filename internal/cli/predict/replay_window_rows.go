@@ -1,0 +1,221 @@
+package predict
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/evaluator"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/oipclient"
+	"github.com/tidemill/tidemill/internal/snapshot/remoteblob"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/judge"
+)
+
+// replayRows is the number of a file's rows that are read at a time.
+const replayRows = 4096
+
+// pinnedVersion returns the record and the spec of the pinned version. If the baseline serves, it returns those of the
+// newest version.
+func pinnedVersion(ctx context.Context, c *connect.Cluster, q *session) (judge.Explanation, error) {
+	number, err := q.pinned.Version, error(nil)
+	switch number {
+	case 0:
+		number, err = c.ChampionOrNewestVersion(ctx, q.model)
+	case oipclient.Unresolved:
+		number, err = resolveVersion(ctx, c, q)
+	}
+	if err != nil {
+		return judge.Explanation{}, err
+	}
+	e, err := c.Explain(ctx, q.model, number)
+	if err == nil && e.Spec == nil {
+		err = fmt.Errorf("the job of version %d of %s is not known: its files are gone, or the node is older than this program: %w", number, q.model, tidemill.ErrNotFound)
+	}
+	return e, err
+}
+
+// resolveVersion finds and pins the session's version. It is needed for replicas of an earlier release, which do not
+// report version numbers. If the baseline serves, it returns the newest version.
+func resolveVersion(ctx context.Context, c *connect.Cluster, q *session) (int64, error) {
+	versions, err := c.Versions(ctx, q.model, false)
+	if err != nil {
+		return 0, err
+	}
+	for _, v := range versions {
+		if q.version == "" && v.Serves || q.version == strconv.FormatInt(v.Number, 10) || slices.Contains(v.Labels, q.version) {
+			return v.Number, q.pinned.CheckAnswerVersion(v.Number)
+		}
+	}
+	if q.version != "" || len(versions) == 0 {
+		return 0, tidemill.Invalid("the serving node is older than this program, and does not report the number of %s@%s",
+			"give the version's number, which `tidemill versions "+q.model+"` lists", q.model, q.version)
+	}
+	return versions[len(versions)-1].Number, q.pinned.CheckAnswerVersion(0)
+}
+
+// openReplay returns the pinned version, a Replay for its job, and the function that closes the Replay's connections.
+func (q *session) openReplay(ctx context.Context, needsStream bool) (v tidemill.Version, r evaluator.Replay, disconnect func(), err error) {
+	if q.file != nil {
+		return q.file.Version, evaluator.Replay{Spec: &q.file.Spec, Schema: q.file.Schema, NoStream: errors.New("the model is an exported file")}, func() {}, nil
+	}
+	c, err := q.Target.Connect()
+	if err != nil {
+		return v, r, nil, err
+	}
+	var done func()
+	e, err := pinnedVersion(ctx, c, q)
+	if err == nil {
+		r, done, err = newReplay(ctx, &q.Target, c, q.StreamURL, e, needsStream)
+	}
+	if err != nil {
+		c.Close()
+		return v, r, nil, err
+	}
+	return e.Version, r, func() { done(); c.Close() }, nil
+}
+
+// newReplay returns a Replay for a version's job, and the function that closes its connections. Unless needsStream is set,
+// an unreachable stream is not an error: the Replay then works without the topic.
+func newReplay(ctx context.Context, p *connect.Target, c *connect.Cluster, url string, v judge.Explanation, needsStream bool) (evaluator.Replay, func(), error) {
+	r := evaluator.Replay{Spec: v.Spec, Job: v.Job}
+	if !needsStream && !windowed.KeepsKeyState(v.Spec) && v.Spec.Where == "" {
+		return r, func() {}, nil
+	}
+	var err error
+	if info, _ := p.Info(); !needsStream && url == "" && p.Server != "" && p.Server != info.RPC {
+		// Do not fall back to the default stream, which may belong to another cluster.
+		err = errors.New("--server was given without --stream-url")
+	}
+	if err == nil {
+		stream, disconnect, dialErr := p.OpenStream(ctx, url)
+		if err = dialErr; err == nil {
+			router := p.WrapStreamWithKafka(stream)
+			r.Stream, r.Store = router, remoteblob.Open(c.Conn)
+			return r, func() { _ = r.Store.Close(); _ = router.Close(); disconnect() }, nil
+		}
+	}
+	if needsStream || ctx.Err() != nil {
+		return r, nil, err
+	}
+	r.NoStream = err
+	return r, func() {}, nil
+}
+
+// replayOptions returns q.opts with the job's column names added. The columns in the job's where condition get the topic's
+// types, so that a text column of digits is not read as numbers.
+func (q *session) replayOptions(ctx context.Context, r *evaluator.Replay) file.Options {
+	opts := q.opts
+	opts.Names = append(slices.Clone(opts.Names), jobfile.Columns(r.Spec)...)
+	var fields []arrow.Field
+	if q.file != nil {
+		fields = q.file.Schema.Fields()
+	} else if r.Stream != nil && r.Spec.Where != "" {
+		if l, err := r.OpenTopic(ctx, r.Spec.Stream.Topic); err == nil { // if the topic cannot be opened, the types are inferred
+			defer l.Topic.Close()
+			fields = l.Info.Schema.Fields()
+		}
+	}
+	for _, f := range fields {
+		if id := f.Type.ID(); (id == arrow.STRING || id == arrow.FLOAT64) && opts.Types[f.Name] == nil && slices.Contains(expr.ReferencedColumns(r.Spec.Where), f.Name) {
+			opts.Types[f.Name] = f.Type
+		}
+	}
+	return opts
+}
+
+// openTable returns an input as a table, and the function that closes it. If the table will be read twice and the input is a pipe, it
+// is first copied to a temporary file.
+func openTable(con display.Console, name string, in io.Reader, opts file.Options, twice bool) (_ evaluator.Table, done func(), err error) {
+	var (
+		spool *os.File
+		rows  file.Rows
+	)
+	closeAll := func() {
+		if rows != nil {
+			_ = rows.Close()
+		}
+		if spool != nil {
+			_ = spool.Close()
+			_ = os.Remove(spool.Name())
+		}
+	}
+	defer func() {
+		if err != nil {
+			closeAll()
+		}
+	}()
+	var start int64
+	seeker, seeks := in.(io.Seeker)
+	if seeks {
+		start, err = seeker.Seek(0, io.SeekCurrent)
+		seeks = err == nil
+	}
+	if twice && !seeks {
+		if spool, err = os.CreateTemp("", "tidemill-rows-"); err == nil {
+			_, err = io.Copy(spool, in)
+		}
+		if err == nil {
+			start, err = spool.Seek(0, io.SeekStart)
+		}
+		if err != nil {
+			return evaluator.Table{}, nil, fmt.Errorf("copy %s to a temporary file: %w", name, err)
+		}
+		in, seeker = spool, spool
+	}
+	if rows, err = input.OpenRows(con, name, in, opts); err != nil {
+		return evaluator.Table{}, nil, err
+	}
+	scanned := false
+	return evaluator.Table{Name: name, Schema: rows.Schema(), Scan: func(ctx context.Context, f evaluator.Visitor) (err error) {
+		if scanned {
+			_ = rows.Close()
+			rows = nil
+			if _, err := seeker.Seek(start, io.SeekStart); err != nil {
+				return input.WrapFileError(name, err)
+			}
+			if rows, err = file.OpenRows(name, in, opts); err != nil {
+				return err
+			}
+		}
+		scanned = true
+		return input.EachChunk(ctx, rows, replayRows, func(c file.Chunk) error { return f(c.Rows) })
+	}}, closeAll, nil
+}
+
+// replayInputThroughWindows computes the windowed aggregates of each input row from the input itself, and calls send with each chunk
+// of rows and their aggregates.
+func (q *session) replayInputThroughWindows(ctx context.Context, send func(file.Chunk) error) error {
+	_, r, disconnect, err := q.openReplay(ctx, false)
+	if err != nil {
+		return err
+	}
+	defer disconnect()
+	t, done, err := openTable(q.Console, q.name, q.in, q.replayOptions(ctx, &r), windowed.KeepsKeyState(r.Spec))
+	if err != nil {
+		return err
+	}
+	defer done()
+	var next int64
+	err = r.ReplayAllTableRows(ctx, t, func(rows arrow.RecordBatch) error {
+		next += rows.NumRows()
+		return send(file.Chunk{First: next - rows.NumRows(), Rows: rows})
+	})
+	for _, note := range r.Notes {
+		q.Console.Notef("%s", note)
+	}
+	return err
+}

@@ -1,0 +1,82 @@
+package diskspace
+
+// Level classifies how full the stream's space is.
+type Level int
+
+// Values of Level. At the levels Tight and Full, old rows that are no longer needed are deleted. At Full, new rows are
+// also rejected.
+const (
+	Roomy Level = iota
+	Tight
+	Full
+)
+
+func (l Level) String() string { return [...]string{"roomy", "tight", "full"}[l] }
+
+// DiskMeasurement is a measurement of a stream's disk. All fields are in bytes.
+type DiskMeasurement struct {
+	Limit    int64 // total space that topics may use (--max-store)
+	Stored   int64 // space used by topics and records
+	Reserved int64 // space reserved by topics, whether or not it is filled
+	Free     int64 // free space on the disk
+	Total    int64 // size of the disk; 0 if unknown, in which case only Limit applies
+}
+
+// Plan lists the actions that PlanRetention chose for a DiskMeasurement.
+type Plan struct {
+	// Bound is the number of bytes that topics may reserve: Limit, or less if the disk has less space.
+	Bound int64
+	// Drop is the number of bytes of unneeded rows to delete now.
+	Drop int64
+	// Settle is the number of reserved but unused bytes that partitions must release, so that others can grow.
+	Settle int64
+	Level  Level
+}
+
+// Usage thresholds, in percent of Plan.Bound.
+const (
+	tightAt = 80 // above this usage, old rows are deleted
+	easeTo  = 70 // deletion continues until usage falls to this level
+	fullAt  = 97 // at this usage there is barely space for another message
+)
+
+// maxSpare is the most space that topics leave free on a large disk.
+const maxSpare = 8 << 30
+
+// minSpare is the space left for snapshots and versions on a small disk, capped at a fifth of the disk.
+const minSpare = 24 << 20
+
+// sharedSpare is the minimum space left free on a large disk that other files have nearly filled.
+const sharedSpare = 512 << 20
+
+// HeadroomBytes returns the bytes of a disk that topics leave free: about a tenth, for snapshots, versions and the records
+// needed to delete rows. The argument available is the space that other files do not use. If that space is small, as on
+// many laptops, the result is limited to half of it, or to sharedSpare if that is more.
+func HeadroomBytes(total, available int64) int64 {
+	tenth := max(min(total/10, maxSpare), min(total/5, minSpare))
+	return min(tenth, max(available/2, sharedSpare))
+}
+
+// PlanRetention returns the plan for a disk state. It is a pure function.
+func PlanRetention(s DiskMeasurement) Plan {
+	p := Plan{Bound: s.Limit}
+	if s.Total > 0 {
+		available := s.Stored + s.Free
+		p.Bound = max(0, min(p.Bound, available-HeadroomBytes(s.Total, available)))
+	}
+	switch {
+	case s.Stored >= p.Bound/100*fullAt:
+		p.Level = Full
+	case s.Stored > p.Bound/100*tightAt:
+		p.Level = Tight
+	}
+	if p.Level > Roomy {
+		p.Drop = s.Stored - p.Bound/100*easeTo
+	}
+	// Space that one partition has reserved but does not use is unavailable to the others, so reclaim half of it.
+	if s.Reserved > p.Bound/100*90 {
+		p.Settle = (s.Reserved - s.Stored) / 2
+	}
+	p.Settle = max(p.Settle, s.Reserved-p.Bound)
+	return p
+}

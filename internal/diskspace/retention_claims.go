@@ -1,0 +1,177 @@
+package diskspace
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+)
+
+// RetentionClaims describes which rows of a partition are still needed, and by which job.
+type RetentionClaims struct {
+	// Job is the live job that needs the oldest row, and Needs is that row's offset. Job is empty if no live job reads
+	// the partition.
+	Job   string
+	Needs int64
+	// Read is the offset up to which ended jobs have read, or 0 if none has read a row.
+	Read int64
+	// Yields is set if the operator allows unread rows to be deleted (source.Keep.Room).
+	Yields bool
+}
+
+// FirstNeededOffset returns the offset below which rows may be deleted when space is needed. Rows that a live job has yet to train
+// on are always kept. Rows that no job has read are deleted only if the operator allows it.
+func (c RetentionClaims) FirstNeededOffset() int64 {
+	switch {
+	case c.Job != "":
+		return c.Needs
+	case c.Yields:
+		return math.MaxInt64
+	}
+	return c.Read
+}
+
+// Part is the disk usage of one partition.
+type Part struct {
+	Topic          string
+	Partition      int
+	Bytes          int64 // bytes stored
+	Reserved       int64 // bytes reserved; at least Bytes
+	Oldest, Newest time.Time
+	// First and Next give the approximate range of stored offsets, [First, Next). Next is 0 if it is unknown.
+	First, Next int64
+	RetentionClaims
+}
+
+// DeletableBytes returns the approximate number of the partition's bytes that may be deleted.
+func (p Part) DeletableBytes() int64 {
+	floor := p.FirstNeededOffset()
+	switch {
+	case floor <= p.First:
+		return 0
+	case p.Next <= p.First || floor >= p.Next:
+		return p.Bytes
+	}
+	return int64(float64(p.Bytes) * float64(floor-p.First) / float64(p.Next-p.First))
+}
+
+// deletableBytesBefore estimates how many deletable bytes of the partition are older than time t, assuming that rows arrived at a
+// constant rate.
+func (p Part) deletableBytesBefore(t int64) int64 {
+	first, last := p.Oldest.UnixNano(), p.Newest.UnixNano()
+	switch {
+	case t <= first:
+		return 0
+	case t > last:
+		return p.DeletableBytes()
+	}
+	return min(p.DeletableBytes(), int64(float64(p.Bytes)*float64(t-first)/float64(last-first+1)))
+}
+
+// A PlannedDeletion is a planned deletion: the approximate number of bytes to delete from the oldest end of a partition.
+type PlannedDeletion struct {
+	Topic     string
+	Partition int
+	Bytes     int64
+}
+
+// ChooseDeletions selects rows to delete in order to free the given number of bytes, or all deletable rows if they are fewer. It
+// deletes the oldest rows first, using one cut-off time for all topics. It is a pure function.
+func ChooseDeletions(parts []Part, bytes int64) []PlannedDeletion {
+	first, last, free := int64(math.MaxInt64), int64(math.MinInt64), int64(0)
+	for _, p := range parts {
+		if n := p.DeletableBytes(); n > 0 {
+			free += n
+			first, last = min(first, p.Oldest.UnixNano()), max(last, p.Newest.UnixNano())
+		}
+	}
+	if bytes = min(bytes, free); bytes <= 0 {
+		return nil
+	}
+	// Binary search in (first, last+1] for the earliest cut-off time that frees enough bytes.
+	lo, hi := first, last+1
+	for hi-lo > 1 {
+		mid, sum := lo+(hi-lo)/2, int64(0)
+		for _, p := range parts {
+			sum += p.deletableBytesBefore(mid)
+		}
+		if sum >= bytes {
+			hi = mid
+		} else {
+			lo = mid
+		}
+	}
+	var out []PlannedDeletion
+	for _, p := range parts {
+		if n := p.deletableBytesBefore(hi); n > 0 {
+			out = append(out, PlannedDeletion{p.Topic, p.Partition, n})
+		}
+	}
+	slices.SortFunc(out, func(a, b PlannedDeletion) int {
+		return cmp.Or(-cmp.Compare(a.Bytes, b.Bytes), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	return out
+}
+
+// TopicUsage describes a topic's disk usage, and why its rows cannot be deleted to free space.
+type TopicUsage struct {
+	Topic      string `json:"topic"`
+	Partitions int    `json:"partitions"`
+	Rows       int64  `json:"rows"`
+	Bytes      int64  `json:"bytes"`
+	Stay       int64  `json:"stay"` // approximate number of bytes that cannot be deleted to free space
+	// live job that needs the retained rows; empty if the rows are retained because no job has read them
+	Job    string    `json:"job,omitempty"`
+	Oldest time.Time `json:"oldest,omitzero"`
+}
+
+// UsageByTopic sums parts by topic. The result is sorted by undeletable bytes, largest first.
+func UsageByTopic(parts []Part) []TopicUsage {
+	at := map[string]int{}
+	var out []TopicUsage
+	most := map[string]int64{} // for each topic, the most undeletable bytes in any one partition
+	for _, p := range parts {
+		i, known := at[p.Topic]
+		if !known {
+			i = len(out)
+			at[p.Topic] = i
+			out = append(out, TopicUsage{Topic: p.Topic})
+		}
+		t := &out[i]
+		t.Partitions++
+		t.Bytes += p.Bytes
+		t.Rows += max(0, p.Next-p.First)
+		stays := p.Bytes - p.DeletableBytes()
+		t.Stay += stays
+		if stays > most[p.Topic] {
+			most[p.Topic], t.Job = stays, p.Job
+		}
+		if p.Bytes > 0 && (t.Oldest.IsZero() || p.Oldest.Before(t.Oldest)) {
+			t.Oldest = p.Oldest
+		}
+	}
+	slices.SortFunc(out, func(a, b TopicUsage) int {
+		return cmp.Or(-cmp.Compare(a.Stay, b.Stay), -cmp.Compare(a.Bytes, b.Bytes), cmp.Compare(a.Topic, b.Topic))
+	})
+	return out
+}
+
+// Why returns the reason why the topic's rows are retained, or "" if all may be deleted.
+func (t TopicUsage) Why() string {
+	switch {
+	case t.Stay == 0:
+		return ""
+	case t.Job != "":
+		return fmt.Sprintf("job %s has yet to train on them or use them for evaluation", t.Job)
+	}
+	return "no job has read them"
+}
+
+// AdviceToFreeSpace returns advice, with commands, for freeing the topic's retained space.
+func (t TopicUsage) AdviceToFreeSpace() string {
+	if t.Job != "" {
+		return fmt.Sprintf("see why job %[1]s is behind (tidemill job %[1]s), or let its rows be deleted (tidemill job %[1]s cancel, then tidemill topic %[2]s --keep room)", t.Job, t.Topic)
+	}
+	return fmt.Sprintf("allow its oldest rows to be deleted when space is needed (tidemill topic %[1]s --keep room), or delete it (tidemill delete topic %[1]s)", t.Topic)
+}

@@ -1,0 +1,113 @@
+package auto
+
+// stateUpdate is the update that one batch sends to the home shard, the parameter shard that holds the learned state.
+type stateUpdate struct {
+	rows    int
+	unset   bool // true if a regression had seen no label yet; the delta then carries only the rows' data, and no scores
+	final   bool // true for a partition's last batch, in a job that has trees and an end
+	choice  int64
+	total   float64       // sum of the rows' original weights
+	numbers []float32     // dense numbers, [rows × numbers]
+	labels  []float32     // label of each row
+	weights []float64     // weight of each row, relative to the average row
+	gains   []float64     // loss that each column's label average saves on its own; empty once the column pairs are final
+	codes   []uint32      // category codes of the fields that the trees use, [rows × treeGroups]
+	heads   []classUpdate // the update for each class; not encoded if the regression had seen no label yet
+
+	// time is the median event time of the rows, or engine.NoTime. partition is engine.Inputs.Partition. Both are used
+	// only with a label delay.
+	time      int64
+	partition int
+	// The following fields are used only with series. blend holds the sums of all rows of the batch; the other fields
+	// of a delta describe only those that are trained on.
+	blend forecastBlendState
+	bases []float32 // base of each row, which has been subtracted from its label
+	past  []float32 // scores of the base learners named slow and pairs with their past weights, [rows × 2]
+}
+
+// classUpdate is the part of a delta that belongs to one class.
+type classUpdate struct {
+	info, sd, prior float64   // label statistics with which the batch was computed (see classWeights)
+	scores          []float32 // scores of the base learners, [rows × parts]
+	averages        []float32 // label averages of the fields that the trees use, [rows × treeGroups]
+	slow            sums
+	pairs           sums
+}
+
+// The type sums holds a batch's input to a solver, in one of two forms. If sums.every is true, x holds the inputs of
+// each row. Otherwise x holds three vectors: the sum of weight·residual·x, one representative row, and the sum of
+// weight·x². In that case info is the representative row's Hessian times the batch's total weight.
+type sums struct {
+	every bool
+	x     []float64 // n solver inputs for each row, or three summary vectors of length n
+	info  float64
+}
+
+func (s *sums) encodeOrDecode(c *codec, rows, n int) {
+	c.flag(&s.every)
+	c.float(&s.info)
+	if s.every {
+		c.resizedFloats(&s.x, rows*n)
+	} else {
+		c.resizedFloats(&s.x, 3*n)
+	}
+}
+
+// mostRows is the maximum number of rows in a delta.
+const mostRows = 1 << 20
+
+func (d *stateUpdate) encodeOrDecode(p *paramLayout, c *codec) {
+	c.count(&d.rows, mostRows)
+	c.flag(&d.unset)
+	c.int64(&d.choice)
+	c.float(&d.total)
+	c.resizedFloats32(&d.numbers, d.rows*p.numbers)
+	c.resizedFloats32(&d.labels, d.rows)
+	c.resizedFloats(&d.weights, d.rows)
+	n := len(d.gains)
+	c.count(&n, p.columns)
+	if n != 0 && n != p.columns && c.err == nil {
+		c.err = corrupt("the number of gains does not match the number of columns")
+	}
+	c.resizedFloats(&d.gains, n)
+	c.resizedWords32(&d.codes, d.rows*len(p.treeGroups))
+	if p.parts > boosted {
+		c.flag(&d.final)
+	}
+	if p.hasLabelDelay() {
+		c.int64(&d.time)
+		c.count(&d.partition, mostClocks)
+	}
+	if p.forecasts > 0 {
+		d.blend.encodeOrDecode(c, p.forecasts)
+		c.resizedFloats32(&d.bases, d.rows)
+		c.resizedFloats32(&d.past, 2*d.rows)
+	}
+	if d.unset || d.rows == 0 || c.err != nil {
+		return
+	}
+	for len(d.heads) < p.classes {
+		d.heads = append(d.heads, classUpdate{})
+	}
+	for k := range d.heads {
+		h := &d.heads[k]
+		c.float(&h.info)
+		c.float(&h.sd)
+		c.float(&h.prior)
+		c.resizedFloats32(&h.scores, d.rows*p.parts)
+		c.resizedFloats32(&h.averages, d.rows*len(p.treeGroups))
+		h.slow.encodeOrDecode(c, d.rows, p.inputs)
+		h.pairs.encodeOrDecode(c, d.rows, headSize)
+	}
+}
+
+// Indexes of the base learners, in the order in which a delta stores their scores.
+const (
+	slow = iota
+	paired
+	fast
+	network
+	boosted
+	worded
+	mostParts
+)

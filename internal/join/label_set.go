@@ -1,0 +1,138 @@
+package join
+
+import (
+	"cmp"
+	"math"
+	"slices"
+)
+
+// A Label is a row of the label topic.
+type Label struct {
+	Key   uint64
+	Time  int64
+	Value float64 // NaN represents null
+	// Match is false if the row has no key or fails the query's condition. Such a row only shows that the topic was receiving rows.
+	Match bool
+}
+
+// UnusedLabelCounts counts labels that no event has used.
+type UnusedLabelCounts struct {
+	Early   int64 // labels with a time before their event's
+	Outside int64 // labels with a time after the end of their event's window
+	Late    int64 // labels that were read after their event was decided
+	Lone    int64 // labels without a matching event
+}
+
+// A Set holds labels by key. Within and Function must be set before the first call.
+type Set struct {
+	Within   int64
+	Function LabelAggregate
+
+	byKey     map[uint64][]storedLabel // labels of each key, sorted by time and then by value
+	forgotten int64                    // if hasForgot is set, labels before this time have been dropped
+	hasForgot bool
+	odd       UnusedLabelCounts
+}
+
+type storedLabel struct {
+	time           int64
+	value          float64
+	early, outside bool
+	accounted      bool // the label was used, or must not be counted as unused
+}
+
+// Add stores a label if its Match field is set.
+func (s *Set) Add(l Label) { s.add(l, false) }
+
+func (s *Set) add(l Label, accounted bool) {
+	if !l.Match || s.isDropped(l.Time) {
+		return
+	}
+	if s.byKey == nil {
+		s.byKey = map[uint64][]storedLabel{}
+	}
+	all, h := s.byKey[l.Key], storedLabel{time: l.Time, value: l.Value, accounted: accounted}
+	at, _ := slices.BinarySearchFunc(all, h, func(a, b storedLabel) int {
+		return cmp.Or(cmp.Compare(a.time, b.time), cmp.Compare(a.value, b.value), -1)
+	})
+	s.byKey[l.Key] = slices.Insert(all, at, h)
+}
+
+// isDropped reports whether the labels with time t have been dropped.
+func (s *Set) isDropped(t int64) bool { return s.hasForgot && t < s.forgotten }
+
+// AggregateWindow applies s.Function to the labels in an event's window. Exists gives 0 or 1, and NaN represents null. The result
+// does not depend on the order in which labels were added.
+func (s *Set) AggregateWindow(key uint64, t int64) float64 {
+	result, n := math.NaN(), 0
+	all := s.byKey[key]
+	for i := range all {
+		h := &all[i]
+		switch {
+		case h.time < t:
+			h.early = true
+			continue
+		case h.time-s.Within > t:
+			h.outside = true
+			continue
+		}
+		h.accounted = true
+		if math.IsNaN(h.value) && s.Function != First && s.Function != Last {
+			continue
+		}
+		switch n++; {
+		case n == 1, s.Function == Last:
+			result = h.value
+		case s.Function == Sum, s.Function == Mean:
+			result += h.value
+		case s.Function == Min:
+			result = min(result, h.value)
+		case s.Function == Max:
+			result = max(result, h.value)
+		}
+	}
+	switch s.Function {
+	case Exists:
+		return float64(min(n, 1))
+	case Count:
+		return float64(n)
+	case Mean:
+		return result / float64(n)
+	}
+	return result
+}
+
+// DropLabelsBefore drops the labels before time t, and counts the unused ones. It visits all labels, so it does nothing until t has advanced by
+// a sixteenth of the window.
+func (s *Set) DropLabelsBefore(t int64) { s.dropLabelsBefore(t, math.MinInt64) }
+
+// dropLabelsBefore drops the labels before time t, and counts the unused ones whose time is after the second argument. It does
+// nothing until t has advanced by a sixteenth of the window.
+func (s *Set) dropLabelsBefore(t, uncounted int64) {
+	if s.hasForgot && t < s.forgotten+s.Within/16 {
+		return
+	}
+	s.forgotten, s.hasForgot = t, true
+	for key, all := range s.byKey {
+		n := 0
+		for ; n < len(all) && all[n].time < t; n++ {
+			switch h := &all[n]; {
+			case h.accounted || h.time <= uncounted:
+			case h.early:
+				s.odd.Early++
+			case h.outside:
+				s.odd.Outside++
+			default:
+				s.odd.Lone++
+			}
+		}
+		if n == len(all) {
+			delete(s.byKey, key)
+		} else if n > 0 {
+			s.byKey[key] = slices.Delete(all, 0, n)
+		}
+	}
+}
+
+// UnusedCounts returns the counts of unused labels.
+func (s *Set) UnusedCounts() UnusedLabelCounts { return s.odd }

@@ -1,0 +1,176 @@
+package node
+
+import (
+	"github.com/tidemill/tidemill/internal/quality"
+	"github.com/tidemill/tidemill/internal/rights"
+	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/judge"
+)
+
+// callEffect classifies a call, and so determines how it is audited. Refused calls are always logged.
+type callEffect int
+
+const (
+	changes   callEffect = iota + 1 // the call changes jobs, models or topics; every call is logged
+	appends                         // the call appends rows; it is logged once a minute per caller and topic
+	readOnly                        // the call changes nothing, and fails early if the stream or the store is down; it is not logged
+	internode                       // training or serving traffic between nodes; it is not logged
+)
+
+// callEntry describes one call: a gRPC method, a verb of the method Command, or an HTTP route.
+type callEntry struct {
+	effect callEffect
+	// verb is the method's name in the audit log. If it is empty, the log uses the entry's key.
+	verb string
+	// roles lists the roles that may make the call on any job, model or topic. A verb inherits the roles of the Command
+	// method.
+	roles []string
+	// need checks the rights of a caller that has none of the allowed roles. If it is nil, no right allows the call.
+	need rightsCheck
+}
+
+// Prefixes of the keys of callTable.
+const (
+	storeAPI   = "/tidemill.store.v1.Store/"
+	psAPI      = "/tidemill.ps.v1.PS/"
+	trainerAPI = "/tidemill.trainer.v1.Trainer/"
+	jobsAPI    = "/tidemill.trainer.v1.Jobs/"
+	judgeAPI   = "/tidemill.judge.v1.Judge/"
+	historyAPI = "/tidemill.history.v1.History/"
+	topicsAPI  = "/tidemill.topics.v1.Topics/"
+	verbKey    = "command "
+	routeKey   = "http "
+)
+
+// commandMethod is the gRPC method through which clients send verbs.
+const commandMethod = trainerAPI + "Command"
+
+// Sets of roles that several calls share.
+var (
+	admins    = []string{rpc.RoleAdmin}
+	operators = []string{rpc.RoleAdmin, RoleTrainer} // includes role trainer, because trainers forward calls to the leader
+	workers   = []string{RoleWorker}
+	trainers  = []string{RoleTrainer}
+	// visitors are the certificate roles that may open the web page. With --open-predictions, every route that is open
+	// to these roles is open to all clients.
+	visitors = []string{RoleTrainer, rpc.RoleClient, rpc.RoleAdmin}
+)
+
+// callTable is the table from which authorization and the audit log are derived. A call without an entry is refused, and
+// TestEveryCallHasAnEntry fails on it. The prediction protocols declare their calls together with their handlers (serving.Protocol).
+var callTable = map[string]callEntry{
+	// mayWriteBlob further restricts Put by the blob's name.
+	storeAPI + "Put": {internode, "", []string{RolePS, RoleTrainer, RoleStream}, nil},
+	// mayReadBlob further restricts Get by the blob's name.
+	storeAPI + "Get":    {internode, "", []string{RolePS, RoleTrainer, RoleServing, RoleWorker, RoleStream, rpc.RoleAdmin}, nil},
+	storeAPI + "List":   {internode, "", []string{RolePS, RoleTrainer, RoleServing, rpc.RoleAdmin}, nil},
+	storeAPI + "Stat":   {internode, "", []string{RolePS, RoleTrainer, RoleServing, rpc.RoleAdmin}, nil},
+	storeAPI + "Delete": {internode, "", trainers, nil},
+
+	psAPI + "Pull":      {internode, "", workers, nil},
+	psAPI + "Push":      {internode, "", workers, nil},
+	psAPI + "PushAll":   {internode, "", workers, nil},
+	psAPI + "PullParts": {internode, "", workers, nil},
+	psAPI + "PushParts": {internode, "", workers, nil},
+	psAPI + "Fence":     {internode, "", workers, nil},
+	psAPI + "Snapshot":  {internode, "", trainers, nil},
+	psAPI + "Changes":   {internode, "", trainers, nil},
+	psAPI + "Status":    {internode, "", trainers, nil},
+	psAPI + "Adopt":     {internode, "", trainers, nil},
+	psAPI + "Copy":      {internode, "", []string{RolePS}, nil},
+
+	trainerAPI + "Link": {internode, "", workers, nil},
+	commandMethod:       {changes, "", operators, requireAdmin}, // this entry applies to unknown verbs; see callEntryFor
+
+	jobsAPI + "Submit":          {changes, jobs.VerbSubmit, operators, maySubmit},
+	jobsAPI + "Import":          {changes, jobs.VerbImport, operators, mayImport},
+	jobsAPI + "Upload":          {changes, jobs.VerbUpload, operators, requireAnyManageRight},
+	jobsAPI + "Pause":           {changes, jobs.VerbPause, operators, requireJobRight(rights.Manage)},
+	jobsAPI + "Resume":          {changes, jobs.VerbResume, operators, requireJobRight(rights.Manage)},
+	jobsAPI + "Stop":            {changes, jobs.VerbFinish, operators, requireJobRight(rights.Manage)},
+	jobsAPI + "Replay":          {changes, jobs.VerbReplayDead, operators, requireJobRight(rights.Manage)},
+	jobsAPI + "Savepoint":       {changes, jobs.VerbSavepoint, operators, requireJobRight(rights.Manage)},
+	jobsAPI + "DeleteSavepoint": {changes, jobs.VerbDeleteSavepoint, operators, requireJobRight(rights.Manage)},
+	jobsAPI + "Delete":          {changes, jobs.VerbDelete, operators, requireRight(rights.Manage, hasName.GetName)},
+	jobsAPI + "PreviewImport":   {readOnly, "", operators, mayPreviewImport},
+	jobsAPI + "Needs":           {readOnly, "", operators, requireAnyManageRight},
+	jobsAPI + "List":            {readOnly, "", operators, allowEveryCall},
+	jobsAPI + "Get":             {readOnly, "", operators, requireJobRight(rights.View)},
+	jobsAPI + "Watch":           {readOnly, "", operators, requireJobRight(rights.View)},
+	jobsAPI + "Spec":            {readOnly, "", operators, requireJobRight(rights.View)},
+	jobsAPI + "Events":          {readOnly, "", operators, requireJobRight(rights.View)},
+	jobsAPI + "Savepoints":      {readOnly, "", operators, requireJobRight(rights.View)},
+	jobsAPI + "Members":         {readOnly, "", operators, nil},
+
+	judgeAPI + "Promote":  {changes, judge.VerbPromote, operators, requireModelRight(rights.Manage)},
+	judgeAPI + "Rollback": {changes, judge.VerbRollback, operators, requireModelRight(rights.Manage)},
+	judgeAPI + "Label":    {changes, judge.VerbLabel, operators, requireModelRight(rights.Manage)},
+	judgeAPI + "Versions": {readOnly, "", operators, requireModelRight(rights.View)},
+	judgeAPI + "Explain":  {readOnly, "", operators, requireModelRight(rights.View)},
+	judgeAPI + "Watch":    {readOnly, "", operators, requireModelRight(rights.View)},
+	judgeAPI + "Follow":   {internode, "", []string{RoleServing}, nil},
+
+	historyAPI + "Judged":  {readOnly, "", operators, requireModelRight(rights.View)},
+	historyAPI + "Learned": {readOnly, "", operators, requireJobRight(rights.View)},
+	historyAPI + "Matters": {readOnly, "", operators, requireModelRight(rights.View)},
+	historyAPI + "Curves":  {readOnly, "", operators, requireModelRight(rights.View)},
+	historyAPI + "Rivals":  {readOnly, "", operators, requireModelRight(rights.View)},
+
+	topicsAPI + "Create":    {changes, "create-topic", admins, requireTopicRight(rights.Produce)},
+	topicsAPI + "Evolve":    {changes, "evolve-topic", admins, requireTopicRight(rights.Produce)},
+	topicsAPI + "Delete":    {changes, "delete-topic", operators, requireTopicRight(rights.Delete)},
+	topicsAPI + "Configure": {changes, "configure-topic", operators, nil},
+	topicsAPI + "Append":    {appends, "produce", admins, requireTopicRight(rights.Produce)},
+	topicsAPI + "Produce":   {appends, "produce", admins, typedRightsCheck(mayProduce)},
+	topicsAPI + "List":      {readOnly, "", admins, allowEveryCall},
+	topicsAPI + "Describe":  {readOnly, "", operators, typedRightsCheck(func(s rights.Set, m topicRequest) error { return mayDescribeTopic(s, m.GetTopic()) })},
+	topicsAPI + "LastKey":   {readOnly, "", admins, requireTopicRight(rights.Produce)},
+
+	// The entries below are the verbs of the Command method. A caller that has only rights may use a verb only if
+	// clients with rights have ever sent it through Command. Such clients use dedicated gRPC methods for the other
+	// operations. No verb may be added: a new operation gets its own gRPC method.
+	verbKey + jobs.VerbSubmit:          {effect: changes},
+	verbKey + jobs.VerbImport:          {effect: changes},
+	verbKey + jobs.VerbUpload:          {effect: changes},
+	verbKey + jobs.VerbPause:           {effect: changes},
+	verbKey + jobs.VerbResume:          {effect: changes},
+	verbKey + jobs.VerbCancel:          {effect: changes},
+	verbKey + jobs.VerbFinish:          {effect: changes},
+	verbKey + jobs.VerbReplayDead:      {effect: changes},
+	verbKey + jobs.VerbSavepoint:       {effect: changes},
+	verbKey + jobs.VerbDeleteSavepoint: {effect: changes},
+	verbKey + jobs.VerbDelete:          {effect: changes},
+	verbKey + judge.VerbPromote:        {effect: changes, need: requireModelArgRight(rights.Manage)},
+	verbKey + judge.VerbRollback:       {effect: changes, need: requireModelArgRight(rights.Manage)},
+	verbKey + judge.VerbLabel:          {effect: changes, need: requireModelArgRight(rights.Manage)},
+	verbKey + jobs.VerbNeeds:           {effect: readOnly},
+	verbKey + jobs.VerbMembers:         {effect: readOnly},
+	verbKey + jobs.VerbJobs:            {effect: readOnly, need: allowEveryCall},
+	verbKey + jobs.VerbJob:             {effect: readOnly, need: requireJobRight(rights.View)},
+	verbKey + jobs.VerbSpec:            {effect: readOnly, need: requireJobRight(rights.View)},
+	verbKey + jobs.VerbEvents:          {effect: readOnly, need: requireJobRight(rights.View)},
+	verbKey + jobs.VerbSavepoints:      {effect: readOnly, need: requireJobRight(rights.View)},
+	verbKey + quality.VerbLearned:      {effect: readOnly, need: requireJobRight(rights.View)},
+	verbKey + judge.VerbVersions:       {effect: readOnly, need: requireModelArgRight(rights.View)},
+	verbKey + judge.VerbExplain:        {effect: readOnly, need: requireModelArgRight(rights.View)},
+	verbKey + judge.VerbRivals:         {effect: readOnly, need: requireModelArgRight(rights.View)},
+	verbKey + quality.VerbJudged:       {effect: readOnly, need: requireModelArgRight(rights.View)},
+	verbKey + quality.VerbMatters:      {effect: readOnly, need: requireModelArgRight(rights.View)},
+
+	routeKey + appendRoute: {effect: appends, verb: "produce", roles: admins}, // mayAppend authorizes this route
+
+	// With an access file, a route that is not public requires the "watch" right instead of a role. If the route has a
+	// {model}, the right must cover that model.
+	routeKey + healthRoute:                 {effect: readOnly, roles: []string{rpc.Anyone}},
+	routeKey + metricsRoute:                {effect: readOnly, roles: rpc.Roles()},
+	routeKey + "/{$}":                      {effect: readOnly, roles: visitors},
+	routeKey + "/page/":                    {effect: readOnly, roles: visitors},
+	routeKey + "/page/state":               {effect: readOnly, roles: visitors},
+	routeKey + "/page/versions/{model...}": {effect: readOnly, roles: operators},
+	routeKey + "/page/charts/{model...}":   {effect: readOnly, roles: operators},
+	routeKey + "/page/matters/{model...}":  {effect: readOnly, roles: operators},
+	routeKey + "/page/curves/{model...}":   {effect: readOnly, roles: operators},
+	routeKey + "/page/drift/{model...}":    {effect: readOnly, roles: operators},
+	routeKey + "/page/settings/{model...}": {effect: readOnly, roles: operators},
+}

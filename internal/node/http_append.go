@@ -1,0 +1,73 @@
+package node
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/httpbody"
+	"github.com/tidemill/tidemill/internal/logthrottle"
+	"github.com/tidemill/tidemill/internal/rights"
+	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/topics"
+	"github.com/tidemill/tidemill/serving"
+)
+
+// setUpAppendRoute prepares appendRoute for the HTTP port at addr. Appends share the memory limit of the node's predictions.
+func (n *Node) setUpAppendRoute(addr net.Addr) {
+	bodies := rpc.NewRequestMemory(httpbody.DefaultTotal)
+	if n.serving != nil {
+		bodies = n.serving.Bodies()
+	}
+	n.appender, n.loopback = topics.NewHTTPAppender(n.streamForCallers(), bodies), isLoopback(addr)
+}
+
+// serveAppend handles appendRoute, and writes to the audit log.
+func (n *Node) serveAppend(w http.ResponseWriter, r *http.Request) {
+	if r.Method != http.MethodPost {
+		w.Header().Set("Allow", http.MethodPost)
+		serving.Respond(w, http.StatusMethodNotAllowed, map[string]string{"error": "POST is expected"})
+		return
+	}
+	began, topic := time.Now(), r.PathValue("topic")
+	res, err := n.appender.Append(w, r, topic)
+	n.writeAuditRecord(logthrottle.ThrottleAllLevels(r.Context()), &auditRecord{verb: callTable[routeKey+appendRoute].verb, topic: topic, from: r.RemoteAddr, tls: r.TLS, took: time.Since(began), err: err})
+	if err != nil {
+		serving.Refuse(w, err)
+		return
+	}
+	serving.Respond(w, http.StatusOK, res)
+}
+
+// mayAppend checks whether the sender of a request may append to the topic in its path. Callers with one of the given
+// roles may append to every topic. Settings that open predictions to everyone do not allow appends. A node that cannot
+// identify its callers accepts only programs on its own machine.
+func (n *Node) mayAppend(r *http.Request, roles []string) error {
+	topic := r.PathValue("topic")
+	var reason string
+	switch {
+	case n.access != nil:
+		return n.access.Check(r.Context(), rights.Produce, topic)
+	case n.cfg.Security.TLS():
+		err := n.hasRole(r, roles)
+		if s := rpc.RightsFromTLSState(r.TLS); err != nil && len(s) > 0 {
+			return s.Check(rights.Produce, topic)
+		}
+		return err
+	case !n.loopback:
+		reason = "this node's HTTP port is open to other machines"
+	case r.Header.Get("Origin") != "":
+		reason = "this request comes from a web page"
+	case !isLoopbackName(r.Host) || slices.ContainsFunc(proxyHeaders, func(h string) bool { return r.Header.Get(h) != "" }):
+		reason = "this request came through a proxy, or under a name other than localhost"
+	default:
+		return nil
+	}
+	return fmt.Errorf("appending needs a token, because %s; make one with `tidemill token NAME --may produce --topics TOPIC` and start the node with --access: %w", reason, tidemill.ErrDenied)
+}
+
+// proxyHeaders are the headers that reverse proxies add to a request.
+var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip"}

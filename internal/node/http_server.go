@@ -1,0 +1,90 @@
+package node
+
+import (
+	"context"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/rs/cors"
+
+	"github.com/tidemill/tidemill"
+)
+
+// checkOrigins rejects values that a browser would never send as a page's origin.
+func checkOrigins(origins []string) error {
+	for _, o := range origins {
+		u, err := url.Parse(o)
+		if o == "*" || err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && o == u.Scheme+"://"+u.Host {
+			continue
+		}
+		return tidemill.Invalid("%.80q is not a valid origin", "write https://HOST or https://HOST:PORT, without a path, or * for all", o)
+	}
+	return nil
+}
+
+// withCORS lets web pages from the configured origins use h. Preflight requests are answered for everyone: they
+// carry no credentials, and reveal only the operator's CORS settings. Cookies are never accepted.
+func (n *Node) withCORS(h http.Handler) http.Handler {
+	if len(n.cfg.Origins) == 0 {
+		return h
+	}
+	return cors.New(cors.Options{
+		AllowedOrigins: n.cfg.Origins, AllowedMethods: []string{http.MethodGet, http.MethodHead, http.MethodPost}, AllowedHeaders: []string{"*"},
+		ExposedHeaders: []string{"Inference-Header-Content-Length", "Retry-After", "Retry-After-Ms"}, MaxAge: 600,
+	}).Handler(h)
+}
+
+// rootHandler serves the web page at /. Requests that do not accept HTML go to the prediction protocols instead.
+func rootHandler(page, models http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if accept := r.Header.Get("Accept"); models != nil && accept != "" && !strings.Contains(accept, "text/html") {
+			models.ServeHTTP(w, r)
+			return
+		}
+		page.ServeHTTP(w, r)
+	})
+}
+
+// connDeadlineKey is the context key for the time after which a connection should be closed.
+type connDeadlineKey struct{}
+
+// limitConnectionAge makes clients reconnect once their connection reaches MaxConnectionAge, plus or minus 10 %.
+// Clients behind a connection-level load balancer then find new replicas.
+func (n *Node) limitConnectionAge(hs *http.Server) {
+	age := n.cfg.MaxConnectionAge
+	if age <= 0 {
+		return
+	}
+	hs.ConnContext = func(ctx context.Context, _ net.Conn) context.Context {
+		return context.WithValue(ctx, connDeadlineKey{}, time.Now().Add(time.Duration(float64(age)*(0.9+rand.Float64()/5))))
+	}
+	next := hs.Handler
+	hs.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if end, ok := r.Context().Value(connDeadlineKey{}).(time.Time); ok && time.Now().After(end) {
+			w.Header().Set("Connection", "close") // for HTTP/2, net/http turns this into a GOAWAY frame
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// webServer returns an HTTP server for h, with limits on the size of request headers and on the wait for them.
+func webServer(h http.Handler, secure bool) *http.Server {
+	// A client may open a spare connection and send its first request much later. The header timeout therefore equals
+	// the idle timeout; a shorter one would fail requests that are sent just as the connection is closed.
+	const idle = 2 * time.Minute
+	return &http.Server{Handler: h, ReadHeaderTimeout: idle, IdleTimeout: idle, MaxHeaderBytes: 1 << 16, Protocols: httpVersions(secure)}
+}
+
+// httpVersions returns the HTTP versions that a port supports. Without TLS, HTTP/2 works only for clients with prior
+// knowledge.
+func httpVersions(secure bool) *http.Protocols {
+	p := new(http.Protocols)
+	p.SetHTTP1(true)
+	p.SetHTTP2(secure)
+	p.SetUnencryptedHTTP2(!secure)
+	return p
+}

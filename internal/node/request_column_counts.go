@@ -1,0 +1,51 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/route"
+	"github.com/tidemill/tidemill/internal/skew"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/pipe"
+	"github.com/tidemill/tidemill/serving"
+)
+
+// storeWait limits how long the serving role waits for the lease stores, which it can serve without.
+const storeWait = 2 * time.Second
+
+// publishRequestColumnCounts publishes the serving role's counts of input columns until ctx ends.
+func (n *Node) publishRequestColumnCounts(ctx context.Context, s *serving.Server) error {
+	s.ReportRequests(ctx, func(model string, r *skew.RequestStats) error {
+		ctx, cancel := context.WithTimeout(ctx, storeWait)
+		defer cancel()
+		err := skew.PublishReplicaReport(ctx, n.sessions, model, n.cfg.ID, r)
+		if err != nil {
+			n.log.Debug("the counts of a model's requests were not published", "model", model, "err", err)
+			retry.Sleep(ctx, storeWait)
+		}
+		return err
+	})
+	return nil
+}
+
+// listPipes returns the pipes of the cluster. It works on nodes without the trainer role.
+func (n *Node) listPipes(ctx context.Context) ([]wire.PipeStatus, error) {
+	return pipe.New(pipe.Config{Records: n.records, Sessions: n.sessions}).List(ctx)
+}
+
+// specWithUpstreamPipes adds the pipes that fill a job's topic to a spec that does not list them.
+func (n *Node) specWithUpstreamPipes(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema) *tidemill.Spec {
+	ctx, cancel := context.WithTimeout(ctx, storeWait)
+	defer cancel()
+	pipes, err := n.listPipes(ctx)
+	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
+		n.log.Warn("the pipes cannot be read, so a model's windows may ignore them until its next version", "model", s.Model, "err", err)
+	}
+	return route.Apply(s, schema, pipes)
+}

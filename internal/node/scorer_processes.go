@@ -1,0 +1,26 @@
+package node
+
+import (
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/scorer"
+)
+
+// engineIsolators run the engines that may crash their process. If an isolator is nil, its engines run in this process.
+type engineIsolators struct{ serving, trainer engine.IsolatedCompiler }
+
+// createIsolators creates the isolators if Config.Scorer is set. Serving uses one process per version, so swapping versions
+// swaps processes. The many candidates of a job share one process.
+func (n *Node) createIsolators(down *closers) {
+	if len(n.cfg.Scorer) > 0 {
+		n.isolators = engineIsolators{serving: n.newEngineIsolator(RoleServing, down), trainer: n.newEngineIsolator(RoleTrainer, down)}
+	}
+}
+
+func (n *Node) newEngineIsolator(role string, down *closers) engine.IsolatedCompiler {
+	h := scorer.NewHost(scorer.Config{
+		Command: n.cfg.Scorer, Memory: n.cfg.ScorerMemory, Shared: role == RoleTrainer, Logger: n.log,
+		Restarted: func(model string) { n.metrics.scorerRestarts.WithLabelValues(model, role).Inc() },
+	})
+	down.add(h.Close)
+	return h
+}

@@ -1,0 +1,39 @@
+package numtext
+
+import "math"
+
+// LossUnit converts losses to the unit in which people read them. A regression's loss is half the squared error
+// internally, and is shown as the RMSE.
+type LossUnit struct{ Regression bool }
+
+// Name returns the name of the unit.
+func (u LossUnit) Name() string {
+	if u.Regression {
+		return "RMSE"
+	}
+	return "loss"
+}
+
+// Mean returns the name of the unit for a mean over rows.
+func (u LossUnit) Mean() string {
+	if u.Regression {
+		return "RMSE"
+	}
+	return "mean loss"
+}
+
+// ConvertLoss converts a mean loss.
+func (u LossUnit) ConvertLoss(loss float64) float64 {
+	if u.Regression {
+		return math.Sqrt(2 * max(0, loss))
+	}
+	return loss
+}
+
+// ConvertLossRatio converts the ratio of two mean losses.
+func (u LossUnit) ConvertLossRatio(ratio float64) float64 {
+	return u.ConvertLoss(ratio) / u.ConvertLoss(1)
+}
+
+// Gain converts the share by which one mean loss is below another.
+func (u LossUnit) Gain(gain float64) float64 { return 1 - u.ConvertLossRatio(1-gain) }

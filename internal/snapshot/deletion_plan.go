@@ -1,0 +1,156 @@
+package snapshot
+
+import (
+	"slices"
+	"strings"
+)
+
+// This file decides which snapshots of a job may be deleted. It does no I/O: garbage_collect.go reads the store, calls PlanCollection
+// and deletes the files.
+//
+// A blob that PlanCollection finds to be garbage stays garbage, however late it is deleted. A later snapshot refers only to
+// blobs in its own folder and to blobs that the preceding snapshot refers to. The newest snapshot is always kept, and
+// nothing is deleted from folders numbered above the last record. So a later manifest cannot need an old blob unless
+// the newest manifest that the collector saw needed it too. The only exception is resuming from an older snapshot. That
+// requires a savepoint, and either the collector sees the savepoint or the savepoint's creator sees the collection
+// (docs/design/snapshots.md#garbage-collection).
+
+// ChainRecord summarizes one record of a job's chain for PlanCollection.
+type ChainRecord struct {
+	Number int64
+	Fence  bool
+	// Damaged is set if the record cannot be read. The snapshot then cannot be restored, and its blobs are unknown.
+	Damaged bool
+	Blobs   []string // names of the blobs that a restore of this snapshot reads
+}
+
+// CollectedSet is the set of snapshots that a collector has deleted or is about to delete. It is recorded before any
+// deletion, so that no process starts to rely on those snapshots.
+type CollectedSet struct {
+	// Below is the number of the oldest record that is kept. All lower numbers are collected.
+	Below int64 `json:"below"`
+	// Snapshots lists, in ascending order, the collected snapshots numbered Below or higher. Their blobs are deleted,
+	// so they cannot be restored. Their manifests are kept, because they record how training continued from an earlier
+	// snapshot.
+	Snapshots []int64 `json:"snapshots"`
+}
+
+// Has reports whether snapshot n has been collected.
+func (c *CollectedSet) Has(n int64) bool {
+	_, found := slices.BinarySearch(c.Snapshots, n)
+	return found || n < c.Below
+}
+
+// inferCollectionRecord reconstructs a damaged collection record from the blobs that exist: a snapshot with a missing blob
+// must have been collected. A collected snapshot that still has all its blobs is simply collected again later.
+func inferCollectionRecord(records []ChainRecord, blobs []string) CollectedSet {
+	there := make(map[string]bool, len(blobs))
+	for _, b := range blobs {
+		there[b] = true
+	}
+	c := CollectedSet{Below: records[0].Number}
+	for _, r := range records {
+		if slices.ContainsFunc(r.Blobs, func(b string) bool { return !there[b] }) {
+			c.Snapshots = append(c.Snapshots, r.Number)
+		}
+	}
+	return c
+}
+
+// RetentionNeeds specifies the snapshots that a collector must keep.
+type RetentionNeeds struct {
+	// Keep is the number of newest snapshots that stay restorable, at least 1.
+	Keep int
+	// Held is the set of further snapshots that stay restorable, because a savepoint pins them or a process is reading
+	// them.
+	Held map[int64]bool
+}
+
+// PlanCollection returns the new set of collected snapshots, and the blobs that may be deleted, in their input order. Its
+// arguments are the chain's records (ascending and without gaps), the previous set of collected snapshots, and the
+// names of all blobs under the chain's prefix.
+//
+// The last record and the newest snapshot are always kept. A snapshot that was already collected is incomplete and does
+// not count toward Keep; if it is held anyway, its remaining blobs stay. Nothing is collected while the newest snapshot
+// is damaged, because a running trainer bases its next snapshot on it.
+func PlanCollection(records []ChainRecord, was CollectedSet, blobs []string, prefix string, n RetentionNeeds) (CollectedSet, []string) {
+	if len(records) == 0 {
+		return was, nil
+	}
+	last := records[len(records)-1].Number
+	whole := map[int64]bool{}
+	left := max(1, n.Keep)
+	newest := true
+	for _, r := range slices.Backward(records) {
+		if r.Damaged && newest {
+			return was, nil
+		}
+		if r.Fence || r.Damaged {
+			continue
+		}
+		if left > 0 && (newest || !was.Has(r.Number)) {
+			whole[r.Number] = true
+			left--
+		}
+		newest = false
+	}
+	needed := map[string]bool{}
+	below := last
+	taken := CollectedSet{}
+	for _, r := range slices.Backward(records) {
+		if r.Fence || r.Damaged || !whole[r.Number] && !n.Held[r.Number] {
+			continue
+		}
+		below = r.Number
+		for _, b := range r.Blobs {
+			needed[b] = true
+		}
+	}
+	taken.Below = max(below, was.Below)
+	for _, r := range records {
+		if !r.Fence && r.Number >= taken.Below && !whole[r.Number] && (!n.Held[r.Number] || was.Has(r.Number)) {
+			taken.Snapshots = append(taken.Snapshots, r.Number)
+		}
+	}
+	var gone []string
+	for _, name := range blobs {
+		number, ok := snapshotNumberOf(name, prefix)
+		if ok && number <= last && !needed[name] {
+			gone = append(gone, name)
+		}
+	}
+	return taken, gone
+}
+
+// ConfirmDeletable returns those of the blobs selected by PlanCollection that are still safe to delete after the collection was
+// recorded. It spares the blobs of held snapshots, and of records that PlanCollection did not see. The argument last is the
+// number of the last record that PlanCollection saw.
+//
+// The caller must determine the held snapshots first, and read the records afterwards. A process that resumed from an
+// older snapshot before the collection was recorded is then visible: either its savepoint still exists, or it committed
+// a snapshot before deleting the savepoint.
+func ConfirmDeletable(gone []string, records []ChainRecord, last int64, held map[int64]bool) []string {
+	needed := map[string]bool{}
+	for _, r := range records {
+		if r.Number > last || held[r.Number] {
+			for _, b := range r.Blobs {
+				needed[b] = true
+			}
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(gone), func(name string) bool { return needed[name] })
+}
+
+// snapshotNumberOf returns the number of the snapshot whose folder contains a blob. ok is false for manifests and for any file
+// that is not a snapshot's Arrow file.
+func snapshotNumberOf(name, prefix string) (number int64, ok bool) {
+	rest, ok := strings.CutPrefix(name, prefix)
+	if !ok {
+		return 0, false
+	}
+	digits, file, ok := strings.Cut(rest, "/")
+	if !ok || file == "manifest.json" || !strings.HasSuffix(file, ".arrow") {
+		return 0, false
+	}
+	return ParseRecordNumber(digits)
+}

@@ -1,0 +1,373 @@
+package file
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+	"unsafe"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+)
+
+// cell holds one parsed value until it is appended to a builder. Its slices are valid until the next record is read.
+type cell struct {
+	null   bool
+	form   literalKind // set by the caller of a parseFunc
+	i      int64
+	u      uint64
+	f      float64
+	s      []byte
+	list   bool // whether the value is a list, stored in ints, floats or texts
+	ints   []int64
+	floats []float64
+	texts  [][]byte
+}
+
+// literalKind tells whether the format marks a value as a number or as a string, as JSON does.
+type literalKind uint8
+
+const (
+	unmarkedValue literalKind = iota
+	bareValue
+	quotedValue
+)
+
+func (c *cell) reset() {
+	c.null, c.list = false, false
+	c.ints, c.floats, c.texts = c.ints[:0], c.floats[:0], c.texts[:0]
+}
+
+// parseFunc parses the text of one non-null value into c. It returns a description of the problem, or "" on success.
+type parseFunc func(text []byte, c *cell) string
+
+// unsafeString returns b as a string without copying. It is only for parsers that do not retain the string.
+func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
+// quoteTruncated quotes a value for an error message, and truncates it if it is long.
+func quoteTruncated(b []byte) string {
+	const most = 40
+	if len(b) > most {
+		return strconv.Quote(string(b[:most])) + "…"
+	}
+	return strconv.Quote(string(b))
+}
+
+// hasOnlyNumberChars reports whether b has only the characters of a decimal number. The check is needed because Go's parser also
+// accepts hexadecimal, underscores, NaN and infinities.
+func hasOnlyNumberChars(b []byte) bool {
+	for _, c := range b {
+		switch {
+		case c >= '0' && c <= '9', c == '.', c == '-', c == '+', c == 'e', c == 'E':
+		default:
+			return false
+		}
+	}
+	return len(b) > 0
+}
+
+// isMissingValueMarker reports whether b is one of the markers that R, Python, databases and spreadsheets write for a missing number
+// or time.
+func isMissingValueMarker(b []byte) bool {
+	if len(b) >= 10 && string(b[:10]) == "0000-00-00" { // MySQL's zero date
+		return true
+	}
+	switch lowerShortWord(b) {
+	case "na", "n/a", "#n/a", "nan", "-nan", "null", "none", "nil", `\n`, "?", "-", "--", ".", "nat", "<na>", "(null)", "#n/a n/a":
+		return true
+	}
+	return false
+}
+
+// IsMissingValue reports whether b is a word for a missing value in a column of type t, which is not text. An infinite time, as
+// PostgreSQL writes it, is missing too.
+func IsMissingValue(t arrow.DataType, b []byte) bool {
+	return isMissingValueMarker(b) || (t.ID() == arrow.TIMESTAMP || t.ID() == arrow.DATE32) && IsInfinity(b)
+}
+
+// decimalComma reports whether b is a number with a decimal comma, such as 12,5.
+func decimalComma(b []byte) bool {
+	_, _, ok := appendPlainNumber(nil, b, ',')
+	return ok && bytes.IndexByte(b, ',') >= 0
+}
+
+func lowerShortWord(b []byte) string {
+	var out [9]byte
+	if len(b) > len(out) {
+		return ""
+	}
+	for i, c := range b {
+		if c >= 'A' && c <= 'Z' {
+			c += 'a' - 'A'
+		}
+		out[i] = c
+	}
+	return string(out[:len(b)])
+}
+
+// normalizeNumber converts a formatted number, such as $1,234.50, to the plain form that strconv parses. It reports whether b
+// is such a number.
+func (r parseSettings) normalizeNumber(b []byte, buf *[64]byte) ([]byte, bool) {
+	out, _, ok := appendPlainNumber(buf[:0], b, r.mark)
+	return out, ok
+}
+
+// describeNumericLoss describes how a numeric column would alter a value that may be a code. It returns "" if the value is a number,
+// or if the column's type was declared.
+func (r parseSettings) describeNumericLoss(b []byte, c *cell) string {
+	switch {
+	case !r.lossless || c.form == bareValue || len(b) < 2:
+		return ""
+	case (b[0] == '0' || b[0] == '+') && isDigitIdentifier(b):
+		return fmt.Sprintf("%s would lose its leading zero or plus as a number", quoteTruncated(b))
+	case !r.widened && (c.form != quotedValue || hasOnlyNumberChars(b)):
+		return ""
+	}
+	var buf [64]byte
+	_, fig, ok := appendPlainNumber(buf[:0], b, r.mark)
+	if ok && (fig.power && r.widened || fig.spaced && c.form == quotedValue && !fig.money) {
+		return fmt.Sprintf("%s may be a code, which would be altered as a number", quoteTruncated(b))
+	}
+	return ""
+}
+
+func parseInt(bits int, r parseSettings) parseFunc {
+	return func(b []byte, c *cell) string {
+		if v, ok := quickInt(b); ok && bits == 64 {
+			c.i = v
+			return ""
+		}
+		if what := r.describeNumericLoss(b, c); what != "" {
+			return what
+		}
+		v, err := strconv.ParseInt(unsafeString(b), 10, bits)
+		if err != nil && !errors.Is(err, strconv.ErrRange) {
+			var buf [64]byte
+			if p, ok := r.normalizeNumber(b, &buf); ok {
+				if whole, fraction, _ := bytes.Cut(p, []byte{'.'}); len(bytes.TrimRight(fraction, "0")) == 0 {
+					v, err = strconv.ParseInt(unsafeString(whole), 10, bits)
+				}
+			}
+		}
+		if err != nil {
+			if errors.Is(err, strconv.ErrRange) {
+				return fmt.Sprintf("%s does not fit into %d bits", quoteTruncated(b), bits)
+			}
+			return fmt.Sprintf("whole number expected, found %s", quoteTruncated(b))
+		}
+		c.i = v
+		return ""
+	}
+}
+
+func parseUint(bits int) parseFunc {
+	return func(b []byte, c *cell) string {
+		v, err := strconv.ParseUint(unsafeString(b), 10, bits)
+		if err != nil {
+			if errors.Is(err, strconv.ErrRange) {
+				return fmt.Sprintf("%s does not fit into %d bits", quoteTruncated(b), bits)
+			}
+			return fmt.Sprintf("non-negative whole number expected, found %s", quoteTruncated(b))
+		}
+		c.u = v
+		return ""
+	}
+}
+
+func parseFloat(bits int, r parseSettings) parseFunc {
+	return func(b []byte, c *cell) string {
+		if what := r.describeNumericLoss(b, c); what != "" {
+			return what
+		}
+		if bits == 64 && r.mark != ',' {
+			if v, ok := quickFloat(b); ok {
+				c.f = v
+				return ""
+			}
+		}
+		text := b
+		if !hasOnlyNumberChars(b) || r.mark == ',' && bytes.IndexByte(b, '.') >= 0 {
+			var buf [64]byte
+			var ok bool
+			if text, ok = r.normalizeNumber(b, &buf); !ok {
+				return fmt.Sprintf("number expected, found %s", quoteTruncated(b))
+			}
+		}
+		v, err := strconv.ParseFloat(unsafeString(text), bits)
+		// a value such as 12.5- has only the characters of a number, but must be normalized before it parses
+		if err != nil && !errors.Is(err, strconv.ErrRange) {
+			var buf [64]byte
+			if p, ok := r.normalizeNumber(b, &buf); ok {
+				text = p
+				v, err = strconv.ParseFloat(unsafeString(text), bits)
+			}
+		}
+		if err != nil {
+			if errors.Is(err, strconv.ErrRange) {
+				return fmt.Sprintf("%s is too large for %d bits", quoteTruncated(b), bits)
+			}
+			return fmt.Sprintf("number expected, found %s", quoteTruncated(b))
+		}
+		if r.lossless && !preservesDigits(text, v) {
+			return fmt.Sprintf("%s would lose digits as a number with a fraction", quoteTruncated(b))
+		}
+		c.f = v
+		return ""
+	}
+}
+
+func parseBool(b []byte, c *cell) string {
+	switch lowerShortWord(b) {
+	case "true", "1":
+		c.i = 1
+	case "false", "0":
+		c.i = 0
+	default:
+		return fmt.Sprintf("true or false expected, found %s", quoteTruncated(b))
+	}
+	return ""
+}
+
+func parseText(b []byte, c *cell) string {
+	c.s = b
+	return ""
+}
+
+func parseTimestamp(unit arrow.TimeUnit, order DateOrder) parseFunc {
+	per := unitsPerSecond(unit)
+	return func(b []byte, c *cell) string {
+		if s, ok := quickTimestamp(b); ok && per > 0 {
+			c.i = s * per
+			return ""
+		}
+		t, ok := parseDateTime(b, order)
+		if !ok {
+			return fmt.Sprintf("time as in 2006-01-02T15:04:05Z expected, found %s", quoteTruncated(b))
+		}
+		ts, err := arrow.TimestampFromTime(t, unit)
+		if err != nil {
+			return fmt.Sprintf("time %s does not fit", quoteTruncated(b))
+		}
+		c.i = int64(ts)
+		return ""
+	}
+}
+
+func parseDate(r parseSettings) parseFunc {
+	return func(b []byte, c *cell) string {
+		t, ok := parseDateTime(b, r.order)
+		if !ok {
+			return fmt.Sprintf("date as in 2006-01-02 expected, found %s", quoteTruncated(b))
+		}
+		if r.lossless && !t.Equal(t.Truncate(24*time.Hour)) {
+			return fmt.Sprintf("%s would lose its time of day as a date", quoteTruncated(b))
+		}
+		c.i = int64(arrow.Date32FromTime(t))
+		return ""
+	}
+}
+
+func rejectNonList([]byte, *cell) string { return "list expected" }
+
+// parserOf returns the function that parses text as type t, or nil if t is not supported. The parser for a list type
+// always fails, because formats with lists fill those cells themselves.
+func parserOf(t arrow.DataType, r parseSettings) parseFunc {
+	if r.exact {
+		return strictParserForType(t, r)
+	}
+	if unit := r.unit; unit != "" {
+		r.unit = ""
+		return numberWithUnitParser(unit, parserOf(t, r))
+	}
+	switch t := t.(type) {
+	case *arrow.Int8Type, *arrow.Int16Type, *arrow.Int32Type, *arrow.Int64Type:
+		return parseInt(t.(arrow.FixedWidthDataType).BitWidth(), r)
+	case *arrow.Uint8Type, *arrow.Uint16Type, *arrow.Uint32Type, *arrow.Uint64Type:
+		return parseUint(t.(arrow.FixedWidthDataType).BitWidth())
+	case *arrow.Float32Type:
+		return parseFloat(32, r)
+	case *arrow.Float64Type:
+		return parseFloat(64, r)
+	case *arrow.BooleanType:
+		return parseBool
+	case *arrow.StringType, *arrow.LargeStringType:
+		return parseText
+	case *arrow.TimestampType:
+		return parseTimestamp(t.Unit, r.order)
+	case *arrow.Date32Type:
+		return parseDate(r)
+	case *arrow.ListType:
+		switch t.Elem().ID() {
+		case arrow.INT64, arrow.FLOAT64, arrow.FLOAT32, arrow.STRING:
+			return rejectNonList
+		}
+	}
+	return nil
+}
+
+// cellAppender returns a function that appends a cell to b. b's type must be one that parserOf supports.
+func cellAppender(b array.Builder) func(*cell) {
+	var add func(*cell)
+	switch b := b.(type) {
+	case *array.Int8Builder:
+		add = func(c *cell) { b.Append(int8(c.i)) }
+	case *array.Int16Builder:
+		add = func(c *cell) { b.Append(int16(c.i)) }
+	case *array.Int32Builder:
+		add = func(c *cell) { b.Append(int32(c.i)) }
+	case *array.Int64Builder:
+		add = func(c *cell) { b.Append(c.i) }
+	case *array.Uint8Builder:
+		add = func(c *cell) { b.Append(uint8(c.u)) }
+	case *array.Uint16Builder:
+		add = func(c *cell) { b.Append(uint16(c.u)) }
+	case *array.Uint32Builder:
+		add = func(c *cell) { b.Append(uint32(c.u)) }
+	case *array.Uint64Builder:
+		add = func(c *cell) { b.Append(c.u) }
+	case *array.Float32Builder:
+		add = func(c *cell) { b.Append(float32(c.f)) }
+	case *array.Float64Builder:
+		add = func(c *cell) { b.Append(c.f) }
+	case *array.BooleanBuilder:
+		add = func(c *cell) { b.Append(c.i != 0) }
+	case *array.StringBuilder:
+		add = func(c *cell) { b.BinaryBuilder.Append(c.s) }
+	case *array.LargeStringBuilder:
+		add = func(c *cell) { b.BinaryBuilder.Append(c.s) }
+	case *array.TimestampBuilder:
+		add = func(c *cell) { b.Append(arrow.Timestamp(c.i)) }
+	case *array.Date32Builder:
+		add = func(c *cell) { b.Append(arrow.Date32(c.i)) }
+	case *array.ListBuilder:
+		switch v := b.ValueBuilder().(type) {
+		case *array.Int64Builder:
+			add = func(c *cell) { b.Append(true); v.AppendValues(c.ints, nil) }
+		case *array.Float64Builder:
+			add = func(c *cell) { b.Append(true); v.AppendValues(c.floats, nil) }
+		case *array.Float32Builder:
+			add = func(c *cell) {
+				b.Append(true)
+				for _, f := range c.floats {
+					v.Append(float32(f))
+				}
+			}
+		case *array.StringBuilder:
+			add = func(c *cell) {
+				b.Append(true)
+				for _, s := range c.texts {
+					v.BinaryBuilder.Append(s)
+				}
+			}
+		}
+	}
+	return func(c *cell) {
+		if c.null {
+			b.AppendNull()
+		} else {
+			add(c)
+		}
+	}
+}

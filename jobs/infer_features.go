@@ -1,0 +1,175 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
+)
+
+const (
+	// sampleRows is the number of rows sampled to infer features. labelRows is the number of rows sampled to count the
+	// label's values.
+	sampleRows, labelRows = 1000, 200_000
+	// labelCells limits the rows times columns read to count the label's values, so a wide topic is sampled with fewer
+	// rows.
+	labelCells = 20_000_000
+)
+
+// chooseFeatures infers the features from the topic's rows if the spec lists none. A warm-started job instead reuses
+// the features of its origin, if those were inferred for the same label.
+func (j *newJob) chooseFeatures(ctx context.Context) error {
+	svc, doc, topic, info := j.svc, j.doc, j.topic, j.info
+	if !doc.Spec.HasLabel() {
+		return j.chooseAnomalyFeatures(ctx)
+	}
+	if !doc.Open() {
+		return nil
+	}
+	if j.origin != nil {
+		if was := &j.origin.Spec; was.Choice != nil && was.Label.Column == doc.Spec.Label.Column {
+			if hasWindowOverLabel(was) && !was.Label.Delay.IsZero() && !j.knowsDelay() {
+				return &tidemill.InputError{
+					Place:  doc.PositionOf("label"),
+					What:   "the job would inherit inputs that hold earlier labels, and it does not state how late labels arrive",
+					Remedy: "add label.delay; the job that it starts from had " + was.Label.Delay.String(),
+				}
+			}
+			return doc.Fill(func(s *tidemill.Spec) error {
+				delay := s.Label.Delay
+				s.Label, s.Features, s.Ignore, s.Choice = was.Label, was.Features, nil, was.Choice
+				s.Architecture, s.Optimizer = was.Architecture, was.Optimizer
+				j.addClassesFromJobFile(s)
+				s.Label.Delay = delay
+				if needsEventTime(s) && s.Time.Column == "" {
+					s.Time.Column = cmp.Or(was.Time.Column, was.Train.OrderBy)
+				}
+				if !doc.SetsKey("rules") || !edition.StableFeatures.In(s.Rules) || !edition.StableFeatures.In(was.Rules) {
+					s.Rules = was.Rules
+				}
+				inheritDerivedColumns(s, was)
+				if !doc.SetsKey("series") && s.Label.Delay.Time > 0 {
+					s.Series = was.Series
+				}
+				if s.Train.Batch == 0 && merged.UsesTimeOrder(s) == merged.UsesTimeOrder(was) {
+					s.Train.Batch = was.Train.Batch
+				}
+				return nil
+			})
+		}
+	}
+	if _, err := doc.Columns(info.Schema); err != nil {
+		return err
+	}
+	sample, err := j.sampleForFeatureInference(ctx)
+	defer sample.Release()
+	if err != nil {
+		return err
+	}
+	rows, schema := feature.NewRows(doc.Spec, info.Schema), feature.ExtendSchema(doc.Spec, info.Schema)
+	labels := autospec.NewLabelCounts(doc.Spec.Label.Column).EnableSampling()
+	if former, err := jobrecord.Read(ctx, svc.cfg.Records, doc.Spec.Model); err == nil {
+		labels.Former = &former.Spec.Label
+	} else if !errors.Is(err, tidemill.ErrNotFound) {
+		return err
+	}
+	err = source.Sample(ctx, topic, info, int64(min(labelRows, labelCells/max(1, info.Schema.NumFields()))), func(_ int, rec arrow.RecordBatch) {
+		if rec, err := rows.FilterAndCompute(rec); err == nil { // add the computed columns, as for the feature sample
+			labels.Add(rec)
+			rec.Release()
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return doc.Fill(func(s *tidemill.Spec) error {
+		if err := autospec.InferSettings(s, schema, sample, labels); err != nil {
+			return err
+		}
+		if needsEventTime(s) && s.Time.Column == "" {
+			if s.Time.Column, err = j.inferTimeColumn(ctx, *s); err != nil {
+				return err
+			}
+		}
+		if j.oldest.LacksCapability(edition.InferredKeys) {
+			s.Features = slices.DeleteFunc(s.Features, extractsWeekOrMonth)
+		}
+		for _, m := range s.Columns { // each declared windowed aggregate becomes a feature
+			if m.Expr == "" && !schema.HasField(m.Name) {
+				f := tidemill.FeatureSpec{Name: m.Name, Column: m.Name}
+				if m.Recent != "" {
+					f.MultiHot = &tidemill.MultiHot{Max: m.N}
+				}
+				s.Features = append(s.Features, f)
+			}
+		}
+		updates := s.Updates
+		if s.Time.Column == "" && !doc.SetsKey("updates") { // the inferred setting applies only once the job has a time column
+			s.Updates = tidemill.UpdateSpec{}
+		}
+		err := j.runColumnTrials(ctx, s)
+		if s.Time.Column != "" {
+			s.Updates = updates
+		}
+		return err
+	})
+}
+
+// sampleForFeatureInference returns the rows from which features are inferred, with the job's computed columns. The caller releases
+// them, also after an error.
+func (j *newJob) sampleForFeatureInference(ctx context.Context) (sample autospec.Sample, err error) {
+	rows := feature.NewRows(j.doc.Spec, j.info.Schema)
+	last, broken := -1, error(nil)
+	add := func(partition int, rec arrow.RecordBatch) {
+		if partition != last {
+			last, sample = partition, append(sample, nil)
+		}
+		if rec, err := rows.FilterAndCompute(rec); err != nil {
+			broken = err
+		} else {
+			sample[len(sample)-1] = append(sample[len(sample)-1], rec)
+		}
+	}
+	err = j.sampleTopicRows(ctx, j.doc.Spec, sampleRows, add) // this sample cannot be ordered by time, because the time column may not be inferred yet
+	return sample, errors.Join(err, broken)
+}
+
+// inheritDerivedColumns copies to s the windowed aggregates and computed columns of the job whose features s reuses. was is
+// that job's spec.
+func inheritDerivedColumns(s, was *tidemill.Spec) {
+	windows := !s.Remembers() && was.Remembers()
+	if windows {
+		column := s.Time.Column
+		s.Time = was.Time
+		s.Time.Column = cmp.Or(was.Time.Column, column)
+	}
+	for _, m := range was.Columns {
+		read := slices.ContainsFunc(was.Features, func(f tidemill.FeatureSpec) bool { return f.Column == m.Name })
+		has := slices.ContainsFunc(s.Columns, func(o tidemill.MemorySpec) bool { return o.Name == m.Name })
+		if !has && (m.Expr == "" && windows || m.Expr != "" && read) {
+			s.Columns = append(s.Columns, m)
+		}
+	}
+}
+
+// sampleTopicRows calls f with up to n rows from several places of the job's topic. The merged log counts as partition 0.
+func (j *newJob) sampleTopicRows(ctx context.Context, s *tidemill.Spec, n int64, f func(partition int, rec arrow.RecordBatch)) (err error) {
+	if !merged.UsesTimeOrder(s) || j.info.Partitions == 1 {
+		return source.Sample(ctx, j.topic, j.info, n, f)
+	}
+	ordered := *s
+	if ordered.Train.OrderBy, err = merged.Column(ctx, s, j.topic, j.info); err != nil {
+		return err
+	}
+	return merged.Sample(ctx, j.topic, j.info, &ordered, n, f)
+}

@@ -1,0 +1,76 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"reflect"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/source/used"
+)
+
+// inferKafkaColumns infers the columns of a Kafka topic, and verifies them on a sample of its records.
+func (j *newJob) inferKafkaColumns(ctx context.Context) error {
+	job := *j.doc.Spec
+	k := job.Stream.Kafka
+	if k == nil {
+		return nil
+	}
+	if j.host != nil && j.host.Stream.Kafka != nil { // a rival reads the same rows as its model
+		host, own := j.host.Stream.Kafka, *k
+		own.Deletes = cmp.Or(own.Deletes, host.Deletes)
+		if own.Schema == nil {
+			own.Schema = host.Schema
+		}
+		if own.Format == host.Format && own.Proto == host.Proto && edition.RecordSchemas.In(host.Rules) { // submit may have set these
+			own.Message, own.Avro, own.KeySchema, own.Rules = cmp.Or(own.Message, host.Message), cmp.Or(own.Avro, host.Avro), host.KeySchema, host.Rules
+			given := *k
+			given.Message, given.Avro, job.Stream.Kafka = own.Message, own.Avro, &given
+		}
+		if host.Updates == tidemill.ChangeKeep {
+			own.Updates = cmp.Or(own.Updates, host.Updates)
+		}
+		if reflect.DeepEqual(&own, host) {
+			job.Stream.Kafka, job.Rules = &own, j.host.Rules
+		}
+	}
+	k, notes, err := source.CompleteSpec(ctx, j.svc.cfg.Source, &job)
+	if err != nil {
+		return openTopicError(j.doc, err)
+	}
+	if key := kafkaKeyNeedingNewerEdition(k); key != "" && j.oldest.LacksCapability(edition.KafkaKeys) {
+		return j.errUnsupportedSpecKey("stream.kafka." + key)
+	}
+	j.out.Notes = append(j.out.Notes, notes...)
+	j.doc.Change(func(s *tidemill.Spec) { s.Stream.Kafka = k })
+	return nil
+}
+
+// markUnusedKafkaColumns marks the columns of a Kafka topic that the job turns out not to use.
+func (j *newJob) markUnusedKafkaColumns(context.Context) error {
+	s := j.doc.Spec
+	s.Stream.Kafka = used.MarkColumns(s.Stream.Kafka, s)
+	return nil
+}
+
+// kafkaKeyNeedingNewerEdition returns a Kafka setting that k uses and that members without edition.KafkaKeys would reject or
+// ignore, or "".
+func kafkaKeyNeedingNewerEdition(k *tidemill.KafkaSpec) string {
+	switch {
+	case k.Format == tidemill.KafkaProtobuf:
+		return "format"
+	case k.Updates != "":
+		return "updates"
+	case k.Deletes != "":
+		return "deletes"
+	}
+	for _, c := range k.Schema {
+		if c.Unit != "" || rows.TypeOf(c.Type) == nil {
+			return "schema"
+		}
+	}
+	return ""
+}

@@ -1,0 +1,147 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/follow"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/warmstart"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// partitionSampleRows is the number of rows sampled to check how a topic's keys are spread over its partitions.
+const partitionSampleRows = 1 << 16
+
+// checkTopicSuitsWindows checks that the topic suits the job's windowed aggregates: the rows of each key must be in one
+// partition, and texts must not be too long. If the job starts in the middle of the log, checkTopicSuitsWindows moves its start
+// offsets back by one window. The extra rows fill the aggregates but are not trained on. It returns notes for the user.
+func checkTopicSuitsWindows(ctx context.Context, stream source.Stream, doc *spec.Document, topic source.Topic, info source.Info, carried bool) ([]string, error) {
+	s := doc.Spec
+	if !windowed.KeepsKeyState(s) {
+		return nil, nil
+	}
+	plan, err := windowed.Compile(s, info.Schema, doc.PositionOf)
+	if err != nil || len(plan.OutputColumnNames()) == 0 {
+		return nil, err
+	}
+	if spread := info.Partitions > 1 && !merged.UsesTimeOrder(s); spread || plan.StoresTextValues() {
+		seen := plan.NewKeySpreadDetector(info.Name)
+		seen.Grown = len(info.Former) > 0
+		var bad error
+		if err := source.Sample(ctx, topic, info, partitionSampleRows, func(p int, rows arrow.RecordBatch) {
+			if bad == nil && spread {
+				bad = seen.Observe(p, rows)
+			}
+			if bad == nil && plan.StoresTextValues() {
+				bad = plan.CheckTextLengths(rows)
+			}
+		}); err != nil {
+			return nil, err
+		}
+		if bad != nil {
+			return nil, withSpecLocation(doc, "columns", bad)
+		}
+	}
+	if s.Stream.Follow != "" {
+		if err := checkFollowedTopic(ctx, stream, doc, plan); err != nil {
+			return nil, err
+		}
+	}
+	if carried { // the warm start also carries over the windowed aggregates
+		return nil, nil
+	}
+	begin, cut := tidemill.Cut(s.Stream.Offsets).Clone(), false
+	for p, first := range begin {
+		from, err := follow.NewLog(topic, info, s).BackfillStart(ctx, plan, p, info.First[p], first)
+		if err != nil {
+			return nil, err
+		}
+		s.Stream.Offsets[p] = from
+		cut = cut || from > 0 && from == info.First[p]
+	}
+	if !slices.Equal(begin, s.Stream.Offsets) {
+		s.Train.Begun = begin
+	}
+	if cut {
+		return []string{incompleteWindowsNote(plan)}, nil
+	}
+	return nil, nil
+}
+
+// checkFollowedTopic returns an error if the stream.follow topic lacks a column that the job's windowed aggregates
+// read.
+func checkFollowedTopic(ctx context.Context, stream source.Stream, doc *spec.Document, plan *windowed.Plan) error {
+	_, plan, err := plan.Split() // aggregates over labels read the job's own topic, so they are excluded
+	if plan == nil {
+		return err
+	}
+	wrong := func(remedy, what string, args ...any) error {
+		return &tidemill.InputError{Place: doc.PositionOf("stream.follow"), What: fmt.Sprintf(what, args...), Remedy: remedy}
+	}
+	l, err := follow.OpenEventTopic(ctx, stream, doc.Spec)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return wrong("name the topic with the events as they happen", "%v", err)
+	}
+	if err != nil {
+		return err
+	}
+	defer l.Topic.Close()
+	for _, f := range append(plan.Needs(), plan.TimeSourceColumns()...) {
+		found, _ := l.Schema().FieldsByName(f.Name)
+		if len(found) == 0 || !arrow.TypeEqual(found[0].Type, f.Type) && !rows.CanWiden(found[0].Type, f.Type) && !rows.CanWiden(f.Type, found[0].Type) {
+			return wrong("name a topic with the same events", "topic %s has no column %q of type %s, which the windowed aggregates need", l.Info.Name, f.Name, f.Type)
+		}
+	}
+	return nil
+}
+
+// backfillWindows computes the windowed aggregates that the warm start's snapshot lacks, by reading the rows before a's
+// cut.
+func (svc *Service) backfillWindows(ctx context.Context, a *tidemill.Assignment, topic source.Topic, info source.Info, p *warmstart.Plan) ([]string, error) {
+	memory := p.WindowsToBackfill()
+	if memory == nil {
+		return nil, nil
+	}
+	at := order.ToTopicOffsets(a, a.Cut)
+	f, err := follow.NewLog(topic, info, &a.Spec).RestoreFollower(ctx, memory, follow.Start{At: at})
+	if err == nil {
+		err = f.CatchUp(ctx, at)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for k := range a.Cut {
+		if o := a.Origin(k); o.Topic == a.Spec.Stream.Topic && o.Partition < len(f.Pages) {
+			p.AddBackfilledPages(k, f.Pages[o.Partition])
+		}
+	}
+	if f.Incomplete {
+		return []string{incompleteWindowsNote(memory)}, nil
+	}
+	return nil, nil
+}
+
+func incompleteWindowsNote(plan *windowed.Plan) string {
+	return fmt.Sprintf("the topic no longer holds its first rows: windowed aggregates are incomplete for %s after its oldest remaining row", plan.LookbackText())
+}
+
+// withSpecLocation sets the location of an input error that has none to the spec key at path.
+func withSpecLocation(doc *spec.Document, path string, err error) error {
+	var in *tidemill.InputError
+	if errors.As(err, &in) && in.Place == (tidemill.Place{}) {
+		e := *in
+		e.Place = doc.PositionOf(path)
+		return &e
+	}
+	return err
+}

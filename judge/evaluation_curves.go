@@ -1,0 +1,166 @@
+package judge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/evaluator"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/quality"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// Limits of the evaluation behind the web page's curves and column importance.
+const (
+	minCurveRows    = 100    // minimum number of unseen rows for an evaluation
+	wantedCurveRows = 10_000 // preferred number of rows, enough for a rare class; small topics use a twentieth of their rows
+	maxCurveRows    = 20_000
+	maxVersionsBack = 128
+	curvesTimeout   = 10 * time.Second
+
+	minImportanceRows, maxImportanceRows = 500, 2500
+	maxImportanceColumns                 = 100 // more columns would take too long
+)
+
+// Curves evaluates the champion on rows that it was not trained on. A job that keeps training has few
+// such rows, so an earlier version with more of them usually takes the champion's place.
+func (j *Judge) Curves(ctx context.Context, model string) (*quality.Evaluation, error) {
+	ctx, cancel := context.WithTimeout(ctx, curvesTimeout)
+	defer cancel()
+	e, s, err := j.evaluateOnRecentRows(ctx, model, false)
+	if err != nil {
+		return nil, err
+	}
+	return &quality.Evaluation{
+		Version: e.Version, Label: quality.Label{Column: e.Label, Type: s.Label.Type, Positive: e.Positive},
+		Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics, Notes: e.Notes,
+	}, nil
+}
+
+// Importance measures the permutation importance of a recent version's columns, on rows that it was not trained on.
+func (j *Judge) Importance(ctx context.Context, model string) (*quality.ColumnImportance, error) {
+	e, _, err := j.evaluateOnRecentRows(ctx, model, true)
+	if err != nil {
+		return nil, err
+	}
+	return &quality.ColumnImportance{Version: e.Version, Importance: e.Importance}, nil
+}
+
+// evaluateOnRecentRows evaluates the champion or an earlier version on rows that it was not trained on. It also returns that
+// version's spec.
+func (j *Judge) evaluateOnRecentRows(ctx context.Context, model string, importance bool) (*evaluator.Evaluation, *tidemill.Spec, error) {
+	numbers, err := registry.ListVersions(ctx, j.cfg.Bucket, model)
+	if err != nil {
+		return nil, nil, err
+	}
+	champion, err := registry.Serving(ctx, j.cfg.Bucket, model)
+	if err != nil {
+		return nil, nil, err
+	}
+	if champion != nil && len(champion.Constant) == 0 {
+		numbers = slices.DeleteFunc(numbers, func(n int64) bool { return n > champion.Version })
+	}
+	if len(numbers) == 0 {
+		return nil, nil, fmt.Errorf("model %s has no version: %w", model, tidemill.ErrNotFound)
+	}
+	newest, err := snapshot.ReadVersionManifest(ctx, j.cfg.Bucket, model, numbers[len(numbers)-1])
+	if err != nil {
+		return nil, nil, err
+	}
+	if !newest.Spec.HasLabel() {
+		return nil, nil, tidemill.Invalid("model %s has no label to measure it with", "run tidemill evaluate MODEL ROWS --label COLUMN", model)
+	}
+	log, err := (&evaluator.Replay{Spec: &newest.Spec, Stream: j.cfg.Source}).OpenTopic(ctx, newest.Spec.Stream.Topic)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer log.Topic.Close()
+	v, err := j.versionWithUnseenRows(ctx, log, newest, numbers)
+	if err != nil {
+		return nil, nil, err
+	}
+	if importance && log.CountUnseenOffsets(&v.Version) < minImportanceRows {
+		return nil, nil, fmt.Errorf("cannot measure column importance: fewer than %d rows arrived after the recent versions of model %s: %w", minImportanceRows, model, tidemill.ErrNotFound)
+	}
+	e, err := j.evaluateUnseen(ctx, log, v, importance)
+	return e, &v.Spec, err
+}
+
+// versionWithUnseenRows searches for a version that is followed by enough rows that it was not trained on. It goes back
+// from the newest version in doubling steps, within the same training run. The argument numbers lists the model's
+// versions up to the newest.
+func (j *Judge) versionWithUnseenRows(ctx context.Context, log *evaluator.OpenedTopic, newest *snapshot.VersionManifest, numbers []int64) (*snapshot.VersionManifest, error) {
+	wanted := min(max(log.Info.Next.Rows()/20, 5*minCurveRows), wantedCurveRows)
+	if newest.Spec.Series.On() { // series have few rows, and a version far back would forecast much worse than the champion
+		wanted = min(max(log.Info.Next.Rows()/20, minCurveRows), wantedCurveRows)
+	}
+	v, last := newest, len(numbers)-1
+	for back := 1; log.CountUnseenOffsets(&v.Version) < wanted && !newest.Version.Outside() && back <= min(maxVersionsBack, 2*last-1); back *= 2 {
+		m, err := snapshot.ReadVersionManifest(ctx, j.cfg.Bucket, newest.Version.Model, numbers[max(0, last-back)])
+		switch {
+		case errors.Is(err, tidemill.ErrNotFound): // the version was removed after it was listed
+		case err != nil:
+			return nil, err
+		case m.Version.Lineage == newest.Version.Lineage && !m.Version.Outside():
+			v = m
+		}
+	}
+	if log.CountUnseenOffsets(&v.Version) < minCurveRows {
+		return nil, fmt.Errorf("fewer than %d rows followed the versions of model %s: %w", minCurveRows, v.Version.Model, tidemill.ErrNotFound)
+	}
+	return v, nil
+}
+
+func (j *Judge) evaluateUnseen(ctx context.Context, log *evaluator.OpenedTopic, v *snapshot.VersionManifest, importance bool) (*evaluator.Evaluation, error) {
+	files, err := j.cfg.Tables.ReadFromManifest(ctx, j.cfg.Bucket, v, nil)
+	if err != nil {
+		return nil, err
+	}
+	m, err := predict.LoadIsolated(files, j.cfg.Isolator)
+	if err != nil {
+		return nil, err
+	}
+	defer m.Close()
+	var inputs []string
+	for _, c := range m.Columns() {
+		inputs = append(inputs, c.Name)
+	}
+	rows := int64(maxCurveRows)
+	if importance {
+		if len(inputs) > maxImportanceColumns {
+			return nil, tidemill.Invalid("column importance is not measured here for a model with more than %d columns", "run tidemill evaluate MODEL ROWS --importance", maxImportanceColumns)
+		}
+		rows = maxImportanceRows
+	}
+	evaluator := evaluator.Evaluator{
+		Replay:  evaluator.Replay{Spec: m.Spec(), Job: v.Version.Job, Store: j.cfg.Bucket, Stream: j.cfg.Source},
+		Version: v.Version,
+		Options: evaluator.Options{Importance: importance},
+		Inputs:  func(*arrow.Schema) []string { return inputs },
+		Predict: func(_ context.Context, rows arrow.RecordBatch) ([]float32, error) {
+			return m.NewScorer().Predict(nil, rows)
+		},
+		Named: func(_ context.Context, rows arrow.RecordBatch, names []string) (predictions []float32, named []arrow.Array, err error) {
+			s := m.NewScorer()
+			if predictions, err = s.Predict(nil, rows); err != nil {
+				return nil, nil, err
+			}
+			for _, name := range names {
+				column, err := m.Output(s, name, rows, predictions)
+				if err != nil {
+					return nil, nil, err
+				}
+				named = append(named, column)
+			}
+			return predictions, named, nil
+		},
+	}
+	return evaluator.EvaluateUnseenRows(ctx, log, rows)
+}

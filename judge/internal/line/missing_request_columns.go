@@ -1,0 +1,126 @@
+package line
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/skew"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/judge/gate"
+)
+
+// requestColumnState holds what the policy knows about the columns of the model's requests.
+type requestColumnState struct {
+	began    time.Time // when the policy started
+	counts   *skew.RequestStats
+	counted  time.Time // when counts was read
+	topic    *skew.ColumnPresence
+	measured time.Time // when topic was read
+	notices  []wire.Notice
+}
+
+const (
+	countsEvery   = 250 * time.Millisecond
+	presenceEvery = 10 * time.Second
+	// The replicas' reports are lost when the stream restarts. Without reports, contenders keep waiting for reportsWithin.
+	reportsWithin = 5 * time.Minute
+)
+
+// Awaited returns a notice for each column that keeps a contender from taking over.
+func (p *Driver) Awaited() []wire.Notice { return p.requests.notices }
+
+// reportMissingRequestColumns tells the gate which columns the contenders read and requests lack.
+func (p *Driver) reportMissingRequestColumns(ctx context.Context) {
+	r, challengers := &p.requests, p.line.Challengers()
+	if len(challengers)+len(p.rivals) == 0 && !p.line.Replaces() && !p.line.Lacks() {
+		r.notices = nil
+		return
+	}
+	if time.Since(r.counted) >= countsEvery {
+		r.counts, r.counted = p.cfg.Requests(ctx), time.Now()
+	}
+	if r.counts == nil && time.Since(r.began) < reportsWithin {
+		return
+	}
+	before := r.notices
+	defer func() { p.quality.stale = p.quality.stale || len(before) != len(r.notices) }()
+	r.notices = nil
+	e := gate.Lacking{Challengers: map[int64][]string{}, Rivals: map[string][]string{}}
+	for _, c := range challengers {
+		e.Challengers[c.Version] = p.missingColumns(ctx, fmt.Sprintf("version %d", c.Version), requiredColumns(p.models.Scorer(c.Version)))
+	}
+	for _, rv := range p.rivals {
+		if serves, _ := p.line.RivalStanding(rv.name); !serves && !rv.promoted {
+			e.Rivals[rv.name] = p.missingColumns(ctx, "rival "+rv.name, requiredColumns(rv.scorer))
+		}
+	}
+	if p.line.Replaces() {
+		// The job's own versions wait only for new columns. Otherwise a resubmitted job could never replace its predecessor.
+		own, old := p.models.Scorer(p.joining), requiredColumns(p.models.Scorer(p.line.Anchor().Version))
+		if own == nil || own.Model().Version().Lineage != p.cfg.Lineage {
+			own = p.models.Scorer(p.line.Newest().Version)
+		}
+		e.Newest = p.missingColumns(ctx, "the job's newest version", slices.DeleteFunc(requiredColumns(own), func(name string) bool { return slices.Contains(old, name) }))
+	}
+	_, _ = p.line.Step(e) // this event has no outcomes and no errors
+}
+
+// requiredColumns returns the columns that a model needs from requests. s may be nil.
+func requiredColumns(s *predict.Scorer) []string {
+	if s == nil {
+		return nil
+	}
+	return s.Model().RequiredColumns()
+}
+
+// missingColumns returns those columns of a contender that requests lack, and adds their notices.
+func (p *Driver) missingColumns(ctx context.Context, contender string, columns []string) (names []string) {
+	r := &p.requests
+	if r.counts.Complete(columns) {
+		return nil
+	}
+	unknown := func(name string) bool { return r.topic.Shares[name] == 0 }
+	if age := time.Since(r.measured); r.topic == nil || age >= presenceEvery || age >= time.Second && slices.ContainsFunc(columns, unknown) {
+		topic, err := p.cfg.Presence(ctx)
+		if err == nil {
+			r.topic = topic
+		}
+		r.measured = time.Now()
+	}
+	if r.topic == nil { // the topic cannot be read, so no rows are scored either
+		return nil
+	}
+	for _, l := range r.counts.Awaited(columns, r.topic) {
+		names = append(names, l.Column)
+		r.notices = append(r.notices, wire.Notice{
+			Kind: wire.NoticeRequests, Column: l.Column, Share: l.Requests,
+			What: fmt.Sprintf("%s reads %q, and does not take over: %s. Send the column, or see tidemill rivals %s", contender, l.Column, l, p.cfg.Gate.Model),
+		})
+	}
+	return names
+}
+
+// detectRivalPromotion sets rv.promoted if an operator has promoted a version in the rival's own model since the last call.
+// newest is the last record of that model's champion.
+func (p *Driver) detectRivalPromotion(ctx context.Context, rv *rival, newest *tidemill.Champion) error {
+	chain, err := registry.ChampionChain(p.cfg.Records.Bucket, rv.name)
+	if err != nil {
+		return err
+	}
+	for seq := newest.Seq; seq > rv.record; seq-- {
+		rec, err := registry.ReadChampion(ctx, chain, seq)
+		if err == nil && rec.Version != 0 && rec.By != "gate" && (rec.Kind == gate.KindPromote || rec.Kind == gate.KindGate) {
+			rv.promoted = true
+		}
+		if err != nil || rv.record == 0 {
+			break
+		}
+	}
+	rv.record = newest.Seq
+	return nil
+}

@@ -1,0 +1,132 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/delta"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// This file closes gaps between a stored version and the buffered deltas that should apply to it. A gap arises if the
+// first replica came late, a delta was missed, or the job has a new leader. The deltas then begin at a later snapshot,
+// from which the missing parameter rows are read.
+
+// maxDeltaBytes returns the maximum size in bytes of the changes that live updates carry on top of a version.
+func maxDeltaBytes(m *snapshot.VersionManifest) int64 {
+	switch size := m.Weights(); {
+	case m.Format != snapshot.ThinFormat || m.Spec.Gate.Every > 0:
+		return delta.MaxBytes
+	// A small model gets a higher limit, because its changes do not trigger an early version and the buffered deltas
+	// may hold each row more than once.
+	case size <= delta.MaxThinBytes:
+		return max(delta.MaxThinBytes, 3*size)
+	}
+	return delta.MaxThinBytes
+}
+
+func (b *baseVersion) errTooManyChanges() error {
+	return fmt.Errorf("more than %d MiB of weights have changed since that version; live updates resume with the next one", b.limit>>20)
+}
+
+// Gap returns the reason why replicas get no live updates although the gate allows them, or "" if they get them.
+func (r *Relay) Gap() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.gap
+}
+
+// setGap records err as the reason for a gap, or clears the gap if err is nil. The caller holds r.work.
+func (r *Relay) setGap(err error) error {
+	r.mu.Lock()
+	began := err != nil && r.gap == ""
+	r.gap = ""
+	if err != nil {
+		err = fmt.Errorf("live updates do not reach back to version %d: %w", r.base.version, err)
+		r.gap = err.Error()
+	}
+	r.mu.Unlock()
+	if began && r.cfg.GapBegan != nil {
+		r.cfg.GapBegan()
+	}
+	return err
+}
+
+// alignDeltasWithBase makes the buffered deltas begin at the base version, if they may serve on top of it. d is the newest delta.
+// The caller holds r.work.
+func (r *Relay) alignDeltasWithBase(ctx context.Context, d *delta.Delta) error {
+	r.mu.Lock()
+	pieces := r.pieces
+	r.mu.Unlock()
+	b := &r.base
+	switch {
+	case !d.CanUpdate(b.lineage, b.classes) || !b.serves && !b.shadow:
+		return r.setGap(nil)
+	case len(pieces) == 0: // the newest delta alone exceeded the size limit
+		return r.setGap(b.errTooManyChanges())
+	case delta.IsCutBetween(pieces[0].From, b.cut, b.cut):
+		return r.setGap(nil)
+	}
+	if r.Gap() == "" {
+		_ = r.setGap(errors.New("the missing rows are being read from a snapshot"))
+	}
+	m, at, err := r.newestSnapshotInBuffer(ctx, pieces)
+	if err != nil {
+		return r.setGap(err)
+	}
+	if m.ChangedBytes(b.snapshot) > b.limit {
+		return r.setGap(b.errTooManyChanges())
+	}
+	stored, err := r.loadBase(ctx)
+	if errors.Is(err, errIsolated) {
+		return r.setGap(nil) // a version that runs in a child process takes no deltas
+	} else if err != nil {
+		return r.setGap(err)
+	}
+	changes, err := snapshot.ChangesSince(ctx, r.cfg.Bucket, m, b.snapshot, stored.Tables())
+	if err != nil {
+		return r.setGap(err)
+	}
+	bridge := &delta.Delta{Metadata: delta.Metadata{Generation: pieces[at].Generation, From: b.cut, Cut: m.Cut}}
+	for _, c := range changes {
+		bridge.Tables = append(bridge.Tables, delta.Table{Dim: c.Dim, IDs: c.IDs, Weights: c.Values, Gone: c.Gone})
+	}
+	joined, err := bridge.Merge(pieces[at].Delta)
+	if err != nil {
+		return r.setGap(err)
+	}
+	r.mu.Lock()
+	r.pieces = append([]mergedDelta{{joined, pieces[at].last, b.version}}, pieces[at+1:]...)
+	r.mu.Unlock()
+	return r.setGap(nil)
+}
+
+// newestSnapshotInBuffer returns the newest snapshot at which one of the buffered deltas (pieces) starts, and the index of that
+// piece.
+func (r *Relay) newestSnapshotInBuffer(ctx context.Context, pieces []mergedDelta) (*snapshot.Manifest, int, error) {
+	newest := pieces[len(pieces)-1]
+	chain, err := snapshot.ManifestChain(r.cfg.Bucket, newest.Job)
+	if err != nil {
+		return nil, 0, err
+	}
+	n, _, err := chain.Last(ctx)
+	for ; err == nil && n > r.base.snapshot; n-- {
+		var m *snapshot.Manifest
+		if m, err = snapshot.ReadManifest(ctx, chain, n); err != nil || m.Fence != nil || m.Lineage != newest.Lineage {
+			continue
+		}
+		if at := slices.IndexFunc(pieces, func(p mergedDelta) bool { return p.CanApplyAt(0, m.Cut) }); at >= 0 {
+			return m, at, nil
+		}
+		if delta.IsCutBetween(nil, m.Cut, newest.Cut) { // this snapshot and all older ones lie before all pieces
+			break
+		}
+	}
+	if err == nil || errors.Is(err, tidemill.ErrNotFound) {
+		err = errors.New("they resume after the job's next snapshot")
+	}
+	return nil, 0, err
+}

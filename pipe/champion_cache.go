@@ -1,0 +1,149 @@
+package pipe
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source"
+)
+
+// version is a loaded model version. It is reference-counted; call release when done.
+type version struct {
+	number     int64 // version number; 0 if the constant baseline serves instead
+	model      *predict.Model
+	constant   []float32 // the constant baseline's prediction for each output; nil if the model predicts
+	windowsKey string    // identifies the definition of the version's windowed aggregates; "" if it has none
+	refs       atomic.Int64
+}
+
+func (v *version) release() {
+	if v.refs.Add(-1) == 0 {
+		v.model.Close()
+	}
+}
+
+// refreshEvery is the maximum age of the cached champion record when rows are scored.
+const refreshEvery = time.Second
+
+// championCache caches the serving version of each model, for all pipes of a process.
+type championCache struct {
+	store    *blob.Bucket
+	source   source.Stream
+	tables   *snapshot.TableCache
+	isolator engine.IsolatedCompiler
+	log      *slog.Logger
+
+	mu    sync.Mutex
+	slots map[string]*championSlot
+}
+
+// championSlot holds the loaded serving version of one model.
+type championSlot struct {
+	mu        sync.Mutex // held while a version is loaded, so that all partitions wait for that one load
+	current   *version
+	seq       int64 // sequence number of the loaded champion record
+	checkedAt time.Time
+	users     int // number of registered users of the model; guarded by champions.mu
+	labels    labelWindowState
+}
+
+// addUser registers a user of a model. Each call must be matched by a call to leave.
+func (c *championCache) addUser(model string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.slots[model] == nil {
+		c.slots[model] = &championSlot{}
+	}
+	c.slots[model].users++
+}
+
+func (c *championCache) removeUser(model string) {
+	c.mu.Lock()
+	s := c.slots[model]
+	s.users--
+	last := s.users == 0
+	if last {
+		delete(c.slots, model)
+	}
+	c.mu.Unlock()
+	if !last {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current != nil {
+		s.current.release()
+		s.current = nil
+	}
+}
+
+// pin returns the serving version, which the caller must release. It returns tidemill.ErrNotReady if no version serves
+// yet.
+func (c *championCache) pin(ctx context.Context, model string) (*version, error) {
+	c.mu.Lock()
+	s := c.slots[model]
+	c.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current == nil || time.Since(s.checkedAt) > refreshEvery {
+		if err := c.refresh(ctx, model, s); err != nil {
+			if s.current == nil || ctx.Err() != nil {
+				return nil, err
+			}
+			c.log.Warn("cannot load the serving version; scoring continues with the previous one", "model", model, "err", err)
+		}
+		s.checkedAt = time.Now()
+	}
+	s.current.refs.Add(1)
+	return s.current, nil
+}
+
+// refresh loads the model's serving version, unless it is already s.current.
+func (c *championCache) refresh(ctx context.Context, model string, s *championSlot) error {
+	chain, err := registry.ChampionChain(c.store, model)
+	if err != nil {
+		return err
+	}
+	_, rec, err := registry.LastChampionRecord(ctx, chain)
+	if rec == nil {
+		if err == nil {
+			err = fmt.Errorf("no version of model %s serves yet: %w", model, tidemill.ErrNotReady)
+		}
+		return err
+	}
+	if s.current != nil && s.seq == rec.Seq {
+		return nil
+	}
+	files, err := c.tables.Read(ctx, c.store, model, rec.Version)
+	if err != nil {
+		return err
+	}
+	v := &version{number: rec.Version}
+	if v.model, err = predict.LoadIsolated(files, c.isolator); err != nil {
+		return err
+	}
+	if len(rec.Constant) > 0 {
+		v.number, v.constant = 0, rec.Constant
+	}
+	if v.model.WindowPlan() != nil {
+		v.windowsKey = v.model.Version().Job + " " + v.model.WindowPlan().Key()
+	}
+	v.refs.Store(1)
+	if s.current != nil {
+		s.current.release()
+	}
+	s.current, s.seq = v, rec.Seq
+	c.log.Info("loaded a version for scoring", "model", model, "version", v.number)
+	return nil
+}

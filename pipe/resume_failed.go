@@ -1,0 +1,64 @@
+package pipe
+
+import (
+	"context"
+	"errors"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/sql"
+)
+
+// checkTopicIdentity returns an error if a topic is not the one that the pipe was submitted with.
+func checkTopicIdentity(info *source.Info, identity string) error {
+	if info.Identity != identity {
+		return tidemill.Invalid("topic %q was deleted and made again", "submit the pipe again", info.Name)
+	}
+	return nil
+}
+
+// prepareResume checks that a failed pipe can run again, and keeps the stream from dropping the rows that it has not read.
+func (t *Pipes) prepareResume(ctx context.Context, rec *Record) error {
+	stmt, err := sql.TranslatePipe([]byte(rec.SQL), "pipe "+rec.Name)
+	if err != nil {
+		return err
+	}
+	// pipes submitted since the failure may form a cycle with this one
+	if err := (&submission{t: t, stmt: stmt, rec: rec}).checkCycle(ctx); err != nil {
+		return err
+	}
+	others := map[string]string{rec.Fills.Topic: rec.Fills.Identity}
+	if l := rec.Reads.Labels; l != nil {
+		others[l.Topic] = l.Identity
+	}
+	check := func(topic source.Topic, identity string) error {
+		info, err := topic.Info(ctx)
+		if err != nil {
+			return err
+		}
+		return checkTopicIdentity(&info, identity)
+	}
+	for name, identity := range others {
+		topic, err := t.cfg.Source.Open(ctx, name)
+		if err != nil {
+			return err
+		}
+		err = check(topic, identity)
+		topic.Close()
+		if err != nil {
+			return err
+		}
+	}
+	from, err := source.OpenSpec(ctx, t.cfg.Source, &rec.Reads.Stream)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	if err := check(from, rec.Reads.Identity); err != nil {
+		return err
+	}
+	if err := from.Retain(ctx, rec.Name, rec.Cut); !errors.Is(err, tidemill.ErrNotFound) {
+		return err
+	}
+	return nil // the pipe skips the rows that were dropped, and records an event
+}

@@ -1,0 +1,88 @@
+package ps
+
+import (
+	"slices"
+	"unsafe"
+
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/kernel"
+)
+
+// applyBlock applies the gradients of a block of ids that f has looked up, in two passes. The first gives each id a row
+// that may be changed, and the second runs the optimizer on all rows. The result is that of table.update for each id.
+//
+// applyBlock returns false and changes nothing unless every id gets a row of its own, and the table has no averages.
+// No gradient may be buffered in u.
+func (u *gradientBuffer) applyBlock(f *lookupResult, ids []uint64, grads []float32) bool {
+	first, runs := f.runs[0].tab, f.runs[:f.n]
+	if first.layout.Average || first.layout.Lasts > 0 || first.admission != nil {
+		return false
+	}
+	mayFill := func(r shardIDRange) bool { return r.tab.rows()+len(ids) >= r.tab.maxRows }
+	if first.maxRows > 0 && slices.ContainsFunc(runs, mayFill) || hasDuplicateID(ids, f.hashes[:len(ids)]) {
+		return false
+	}
+	moved := false
+	for _, r := range runs {
+		moved = r.tab.prepareRows(f, r.from, ids[:r.end], u.before, moved)
+	}
+	weights := f.weights[:len(ids)]
+	for _, r := range runs {
+		if moved {
+			kernel.ProbeCells(weights[r.from:r.end], &r.tab.Cells, f.rows[r.from:r.end], 4)
+		}
+	}
+	if u.narrow {
+		u.applyToNarrowRows(first.rule, weights, grads)
+		return true
+	}
+	var each [blockRows]*float32
+	for i := range weights {
+		each[i] = &grads[i*u.dim]
+	}
+	engine.ApplyRows(first.rule, weights, each[:len(weights)], u.dim, u.scale)
+	return true
+}
+
+// hasDuplicateID reports whether an id occurs twice. hashes holds tidemill.Mix of each id.
+func hasDuplicateID(ids, hashes []uint64) bool {
+	var seen [takenWords]uint64
+	for i, h := range hashes {
+		word, bit := &seen[h>>6%takenWords], uint64(1)<<(h&63)
+		if *word&bit != 0 && slices.Contains(ids[:i], ids[i]) {
+			return true
+		}
+		*word |= bit
+	}
+	return false
+}
+
+// prepareRows makes the rows of ids[from:] ready for an update: it inserts the missing ones, and records that all of
+// them change. It sets their numbers and addresses in f. The argument moved and the result tell whether an insertion in
+// this block has moved rows, which outdates the addresses.
+func (t *table) prepareRows(f *lookupResult, from int, ids []uint64, before int64, moved bool) bool {
+	watched, holes := len(t.watchers)+len(t.images) > 0, t.dead.len() > 0
+	for i := from; i < len(ids); i++ {
+		id, row, w := ids[i], int(f.rows[i]), f.weights[i]
+		switch {
+		case w == nil || moved || kernel.CellID(w) != id || holes && t.dead.has(row):
+			if row = t.index.find(&t.rowStore, id, f.hashes[i]); row < 0 {
+				at := t.firstChunk()
+				row = t.add(id, t.initialRow(id, before))
+				moved = moved || t.firstChunk() != at
+			} else {
+				t.rowForWriting(row)
+			}
+			w = (*float32)(unsafe.Add(t.address(row), 4*idFloats))
+			f.rows[i], f.weights[i] = int32(row), w
+		case watched || !t.since.rows.has(row):
+			t.rowForWriting(row)
+		case t.sinceDelta != nil:
+			t.sinceDelta.rows.add(row)
+		}
+		if t.layout.Uses {
+			incrementUseCount(floatAt(w, t.width-1))
+		}
+	}
+	return moved
+}

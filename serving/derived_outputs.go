@@ -1,0 +1,161 @@
+package serving
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/jsonread"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/tensor"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// This file returns the columns that a version derives from a request's rows before it predicts: windowed aggregates
+// and computed columns.
+
+// Made is an extra output of a request, such as a derived column. It is a tensor with one element per row, or with the
+// dimensions Width per row.
+type Made struct {
+	Name, Datatype string
+	Raw            []byte   // little-endian elements; each BYTES element has a 4-byte length prefix
+	Nulls          string   // comma-separated positions of the missing elements
+	Width          []int64  // dimensions after the row dimension, for contributions and list columns
+	Columns        []string // for contributions: the names of the contributing columns
+	Classes        []string // for contributions: the class labels, as in Description
+	Background     string   // for contributions: "recent" or "probes"; empty if the constant baseline answers
+}
+
+// Shape returns the shape of the tensor for the given number of rows.
+func (m *Made) Shape(rows int) []int64 { return append([]int64{int64(rows)}, m.Width...) }
+
+// Elements returns the number of elements in the tensor for the given number of rows.
+func (m *Made) Elements(rows int) int {
+	for _, n := range m.Width {
+		rows *= int(n)
+	}
+	return rows
+}
+
+// derivedColumnsOf returns the derived columns that a model reads, in the order of the job's spec.
+func derivedColumnsOf(m *predict.Model) ([]Field, error) {
+	of := map[string]arrow.DataType{}
+	for _, c := range m.Features().ComputedColumns() {
+		of[c.Name] = c.Type
+	}
+	for _, in := range acceptedInputs(m) {
+		if in.role == roleMade {
+			of[in.Name] = in.Type
+		}
+	}
+	var all []Field
+	for _, c := range windowed.Columns(m.Spec()) {
+		if t, ok := of[c.Name]; ok {
+			shape := []int64{-1}
+			if list, ok := t.(*arrow.ListType); ok {
+				t, shape = list.Elem(), []int64{-1, -1}
+			}
+			none := array.MakeArrayOfNull(memory.DefaultAllocator, t, 0)
+			datatype, _, err := tensor.Encode(none)
+			none.Release()
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, Field{Name: c.Name, Datatype: datatype, Shape: shape})
+		}
+	}
+	return all, nil
+}
+
+// defaultOutputs returns the named outputs that a request gets unless it names its outputs.
+func (v *version) defaultOutputs() (all []Field) {
+	datatypes := map[arrow.Type]string{arrow.FLOAT64: "FP64", arrow.BOOL: "BOOL", arrow.STRING: "BYTES"}
+	for _, f := range predict.DefaultOutputs(v.model.Spec()) {
+		if v.isNamedOutput(f.Name) {
+			all = append(all, Field{Name: f.Name, Datatype: datatypes[f.Type.ID()], Shape: []int64{-1}})
+		}
+	}
+	return all
+}
+
+// isNamedOutput reports whether name refers to one of the named outputs of package predict. A derived column of that
+// name takes precedence.
+func (v *version) isNamedOutput(name string) bool {
+	return predict.IsNamedOutput(name) && !slices.ContainsFunc(v.made, func(f Field) bool { return f.Name == name })
+}
+
+// checkDerivedOutputNames returns an error if one of names is neither a derived column nor a named output of the version.
+func (v *version) checkDerivedOutputNames(names []string) error {
+	named := 0
+	for _, name := range names {
+		if v.isNamedOutput(name) {
+			if _, err := predict.OutputType(v.model.Spec(), name); err != nil {
+				return err
+			}
+			named++
+			if named > predict.MaxQuantiles+1 {
+				return tidemill.Invalid("the request asks for too many quantiles", "ask for at most 100")
+			}
+			continue
+		}
+		if slices.ContainsFunc(v.made, func(f Field) bool { return f.Name == name }) {
+			continue
+		}
+		remedy := "the output is called " + OutputName
+		if others := append(v.defaultOutputs(), v.made...); len(others) > 0 {
+			all := []string{OutputName}
+			for _, f := range others {
+				all = append(all, f.Name)
+			}
+			remedy = "there are " + jsonread.TruncateForMessage(strings.Join(all, ", "))
+		}
+		return tidemill.Invalid("the model has no output %s", remedy, Quote(name))
+	}
+	return nil
+}
+
+// computeDerivedOutputs returns the derived columns and named outputs of rows, which must already contain the windowed aggregates.
+// The Scorer s has computed their predictions; it is nil for the constant baseline.
+func (v *version) computeDerivedOutputs(rows arrow.RecordBatch, names []string, s *predict.Scorer, predictions []float32) ([]Made, error) {
+	plan, out := v.model.Features(), make([]Made, len(names))
+	computed := plan.ComputedColumns()
+	for i, name := range names {
+		var col arrow.Array
+		switch {
+		case v.isNamedOutput(name):
+			var err error
+			if col, err = v.model.Output(s, name, rows, predictions); err != nil {
+				return nil, err
+			}
+			defer col.Release()
+		case slices.ContainsFunc(computed, func(c feature.Column) bool { return c.Name == name }):
+			var err error
+			if col, err = plan.ComputeColumn(rows, name); err != nil {
+				return nil, err
+			}
+			defer col.Release()
+		default:
+			col = rows.Column(rows.Schema().FieldIndices(name)[0])
+		}
+		var width []int64
+		if lists, ok := col.(array.ListLike); ok {
+			elements, longest, err := tensor.Pad(lists)
+			if err != nil {
+				return nil, err
+			}
+			defer elements.Release()
+			col, width = elements, []int64{longest}
+		}
+		datatype, raw, err := tensor.Encode(col)
+		if err != nil {
+			return nil, err
+		}
+		out[i] = Made{Name: name, Datatype: datatype, Raw: raw, Nulls: tensor.FormatNullPositions(col), Width: width}
+	}
+	return out, nil
+}

@@ -1,0 +1,166 @@
+package serving
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/ram"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/sparse"
+)
+
+// loadAndVerifyVersion reads a version and verifies it: its files must be intact, its weights finite, and its predictions equal to the
+// trainer's. If the model is already serving, the load is throttled so that requests have priority.
+func (s *Server) loadAndVerifyVersion(ctx context.Context, m *servedModel, number int64) (v *version, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			v, err = nil, fmt.Errorf("loading version %d of model %s panicked: %v", number, m.name, p)
+		}
+		if err != nil {
+			s.metrics.loads.WithLabelValues(m.name, "failed").Inc()
+			return
+		}
+		s.metrics.loads.WithLabelValues(m.name, "loaded").Inc()
+		s.metrics.bytes.WithLabelValues(m.name).Add(m.footprint.addOrRemove(v.model, 1))
+	}()
+	var pause func()
+	if m.champion.Load() != nil {
+		pause = newBackgroundThrottle(ctx)
+	}
+	beside := func() *snapshot.BackgroundLoad { return &snapshot.BackgroundLoad{Memory: &m.memory, Pause: pause} }
+	m.loaded = time.Now()
+	manifest, err := snapshot.ReadVersionManifest(ctx, s.cfg.Store, m.name, number)
+	if err != nil {
+		return nil, err
+	}
+	loaded, err := s.loadIncrementally(ctx, m, manifest, beside())
+	if loaded == nil && ctx.Err() == nil {
+		if err != nil {
+			s.log.Warn("cannot load the version incrementally; loading it in full", "model", m.name, "version", number, "error", err)
+		}
+		if err := s.checkFreeMemory(m, manifest); err != nil {
+			return nil, err
+		}
+		var files *snapshot.VersionFiles
+		if manifest.Format == snapshot.ThinFormat {
+			files, err = s.cfg.Tables.ReadFromManifest(ctx, s.cfg.Store, manifest, pause)
+		} else {
+			files, err = snapshot.ReadVersionInBackground(ctx, s.cfg.Store, manifest, beside())
+		}
+		if err == nil {
+			loaded, err = predict.LoadIsolated(files, s.cfg.Isolator)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if v == nil {
+			loaded.Close()
+		}
+	}()
+	if err = warmUpAndVerify(loaded); err != nil {
+		return nil, fmt.Errorf("version %d of model %s: %w", number, m.name, err)
+	}
+	f, err := s.acquireWindows(ctx, m, loaded)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if v == nil {
+			m.releaseWindows(f)
+		}
+	}()
+	return newVersion(loaded, f, func() {
+		loaded.Close()
+		m.releaseWindows(f)
+		s.metrics.bytes.WithLabelValues(m.name).Add(m.footprint.addOrRemove(loaded, -1))
+		if s.cfg.OnRetired != nil {
+			s.cfg.OnRetired(m.name, number)
+		}
+	})
+}
+
+// checkFreeMemory returns an error if the version's weights alone exceed the free memory. Loading such a version would crash the
+// process and stop the serving version too.
+func (s *Server) checkFreeMemory(m *servedModel, manifest *snapshot.VersionManifest) error {
+	need, reused := manifest.Weights(), m.memory.FreeBytes()
+	if manifest.Format == snapshot.ThinFormat {
+		reused = need - s.cfg.Tables.UncachedBytes(manifest)
+	}
+	if free, enough := ram.Enough(need-reused, s.cfg.free); !enough {
+		return fmt.Errorf("version %d of model %s has %d MiB of weights, and %d MiB of memory are free (give the process more, or train a smaller model): %w", manifest.Version.Number, m.name, need>>20, free>>20, tidemill.ErrFull)
+	}
+	return nil
+}
+
+// loadIncrementally loads a version incrementally on top of a version in memory. It returns nil if no suitable base is loaded.
+func (s *Server) loadIncrementally(ctx context.Context, m *servedModel, manifest *snapshot.VersionManifest, beside *snapshot.BackgroundLoad) (*predict.Model, error) {
+	if manifest.Delta == nil {
+		return nil, nil
+	}
+	base := m.pinLoaded(manifest.Delta.Base)
+	if base == nil {
+		return nil, nil
+	}
+	defer base.release()
+	if !base.model.CanBeBase() {
+		return nil, nil
+	}
+	files, err := snapshot.ReadDelta(ctx, s.cfg.Store, manifest, beside)
+	if err != nil {
+		return nil, err
+	}
+	return predict.LoadOnTopOfBase(files, base.model, s.cfg.Isolator)
+}
+
+// warmUpAndVerify warms m up and runs the checks that need no labels.
+func warmUpAndVerify(m *predict.Model) error {
+	if err := m.CheckFinite(); err != nil {
+		return fmt.Errorf("%w: %v", tidemill.ErrCorrupt, err)
+	}
+	if err := m.WarmUp(); err != nil {
+		return err
+	}
+	rows, diff, err := m.CheckProbeRows()
+	if err != nil {
+		return err
+	}
+	if rows > 0 && !(diff <= predict.ProbeTolerance(m.Spec())) || math.IsNaN(diff) {
+		return fmt.Errorf("%w: its answers to %d probe rows differ from the trainer's by %.2g", tidemill.ErrCorrupt, rows, diff)
+	}
+	return nil
+}
+
+// footprint counts the memory of a model's loaded versions, and each shared layer once. It is safe for concurrent use.
+type footprint struct {
+	mu    sync.Mutex
+	users map[*sparse.Table]int
+}
+
+// addOrRemove adds a version to the footprint if its second argument is 1, and removes it if that is -1. It returns the
+// change in bytes.
+func (f *footprint) addOrRemove(m *predict.Model, by int) float64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.users == nil {
+		f.users = map[*sparse.Table]int{}
+	}
+	bytes, shared := m.MemoryFootprint()
+	for _, layer := range shared {
+		before := f.users[layer]
+		f.users[layer] += by
+		if before+by == 0 {
+			delete(f.users, layer)
+		}
+		if before == 0 || before+by == 0 {
+			bytes += layer.TopLayerBytes()
+		}
+	}
+	return float64(int64(by) * bytes)
+}

@@ -1,0 +1,169 @@
+package serving
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/colname"
+)
+
+// OutputName is the name of the output that holds the predictions.
+const OutputName = "prediction"
+
+// Description lists the inputs, outputs and other metadata of a version.
+type Description struct {
+	Model    string
+	Version  int64   // number of the described version; 0 for the constant baseline
+	Versions []int64 // numbers of all loaded versions, ascending
+	Held     bool    // the request asked to hold the version
+	Kind     string  // kind of the model's architecture
+	Created  time.Time
+	// Watermark is the time up to which the version has seen every event. It is zero if unknown.
+	Watermark time.Time
+	Inputs    []Field
+	// Optional lists the columns that a request may supply. The server fills them in otherwise.
+	Optional []Field
+	Output   Field
+	// Further lists the outputs that a request gets besides Output, unless it names its outputs. Only a model without a
+	// label has them.
+	Further []Field
+	// Made lists the columns that the version computes from a row. A request may ask for them as outputs.
+	Made    []Field
+	MaxRows int // maximum number of rows in a request
+	// Classes lists a classifier's labels in the order of its outputs. A binary classifier has two classes and one
+	// output, the probability of the second. Classes is nil for a regression.
+	Classes []string
+
+	names colname.Set // names of the topic's and the job's columns
+}
+
+// Column returns the column that a name in a request refers to; for example, "Amount" refers to the column amount. It
+// returns an unknown name unchanged.
+func (d *Description) Column(name string) string {
+	column, _ := d.names.Find(name)
+	return column
+}
+
+// Takes returns the columns that a request may supply: Inputs, then Optional.
+func (d *Description) Takes() []Field { return slices.Concat(d.Inputs, d.Optional) }
+
+// Listed returns the columns that the metadata lists as inputs.
+func (d *Description) Listed() []Field {
+	all := slices.Clone(d.Inputs)
+	for _, f := range d.Optional {
+		if f.Listed {
+			all = append(all, f)
+		}
+	}
+	return all
+}
+
+// Field describes one tensor of a Description. -1 in its shape means any size.
+type Field struct {
+	Name, Datatype string
+	Shape          []int64
+	// Listed is true for an optional field that the metadata also lists among the inputs. Clients that do not support
+	// optional inputs then keep sending it.
+	Listed bool
+	Unit   string // unit of a time sent as a number since the Unix epoch: s, ms, us, ns or days; empty for other fields
+}
+
+// Describe describes one version of a model.
+func (s *Server) Describe(ctx context.Context, model, version string) (*Description, error) {
+	return s.describe(ctx, Describe, model, version)
+}
+
+// Consult returns the inputs, outputs and other metadata of one version of a model. Unlike Server.Describe, it is also
+// allowed for callers that may only predict, because they need to know the inputs.
+func (s *Server) Consult(ctx context.Context, model, version string) (*Description, error) {
+	return s.describe(ctx, Consult, model, version)
+}
+
+func (s *Server) describe(ctx context.Context, verb Verb, model, version string) (*Description, error) {
+	m, err := s.authorizedModelFor(ctx, verb, model, version)
+	if err != nil {
+		return nil, err
+	}
+	v, err := s.acquire(ctx, m, version)
+	if err != nil {
+		return nil, err
+	}
+	defer v.release()
+	d := &Description{Model: m.name, Version: v.number, Versions: m.versions(), Kind: v.model.Spec().Architecture.Kind, MaxRows: v.rows, Classes: v.classes, Made: v.made, names: v.model.ColumnNames()}
+	d.Created, d.Watermark = v.freshness()
+	d.Further = v.defaultOutputs()
+	d.Held = strings.HasPrefix(version, holdPrefix)
+	for _, c := range v.columns {
+		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.timeUnit(), Listed: c.role == roleNow}
+		if c.role.optional() {
+			// not listed as an input, because clients send every listed input and few clients have these columns
+			d.Optional = append(d.Optional, f)
+			continue
+		}
+		d.Inputs = append(d.Inputs, f)
+	}
+	d.Output = Field{Name: OutputName, Datatype: outputDatatype(v.model.Spec().Label.Offset), Shape: []int64{-1}}
+	if n := v.model.Outputs(); n > 1 {
+		d.Output.Shape = append(d.Output.Shape, int64(n))
+	}
+	return d, nil
+}
+
+// ModelReady reports whether a version of a model is loaded and the server accepts traffic. It returns ErrNotFound if
+// the model is not served or the version is not loaded.
+func (s *Server) ModelReady(ctx context.Context, model, version string) (bool, error) {
+	m, err := s.authorizedModel(ctx, Consult, model)
+	if err != nil {
+		return false, err
+	}
+	if version == "" || version == champion {
+		return m.champion.Load() != nil && !s.leaving.Load(), nil
+	}
+	v, err := m.acquireFor(ctx, version)
+	if err != nil {
+		return false, err
+	}
+	v.release()
+	return !s.leaving.Load(), nil
+}
+
+// Models returns the names of the served models that the caller may describe, in alphabetical order.
+func (s *Server) Models(ctx context.Context) []string {
+	s.mu.RLock()
+	names := make([]string, 0, len(s.models))
+	for name := range s.models {
+		names = append(names, name)
+	}
+	s.mu.RUnlock()
+	names = slices.DeleteFunc(names, func(name string) bool { return s.authorize(ctx, Describe, name) != nil })
+	slices.Sort(names)
+	return names
+}
+
+// Version returns the version of the build.
+func (s *Server) Version() string { return s.cfg.Version }
+
+func classNames(l *tidemill.LabelSpec, outputs int) []string {
+	switch l.Type {
+	case tidemill.Regression:
+		return nil
+	case tidemill.Multiclass:
+		names := append([]string(nil), l.Classes...)
+		for k := len(names); k < outputs; k++ {
+			names = append(names, strconv.Itoa(k))
+		}
+		return names
+	}
+	names := []string{"0", "1"}
+	if len(l.Negative) > 0 {
+		names[0] = l.Negative[0]
+	}
+	if len(l.Positive) > 0 {
+		names[1] = l.Positive[0]
+	}
+	return names
+}

@@ -1,0 +1,90 @@
+package tfs
+
+import (
+	"encoding/json"
+	"slices"
+	"strconv"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/jsonread"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/tensor"
+	"github.com/tidemill/tidemill/serving"
+)
+
+// This file handles the named outputs of package predict, such as quantiles.
+
+// namedOutputs returns the outputs in a request's output_filter, apart from the prediction.
+func namedOutputs(filter []string) (names []string, err error) {
+	if len(filter) > maxNames {
+		return nil, errTooManyColumns()
+	}
+	for i, name := range filter {
+		if name != serving.OutputName && !predict.IsNamedOutput(name) || slices.Contains(filter[:i], name) {
+			return nil, tidemill.Invalid("output_filter %s", "name each output once; the main output is called prediction, and others are stale, tail, alert, why, or such as quantile_0.9", strconv.Quote(truncateForError(name)))
+		}
+		if name != serving.OutputName {
+			names = append(names, name)
+		}
+	}
+	return names, nil
+}
+
+// readOutputOptions reads the value of the keys quantiles and stale of a REST request.
+func (b *body) readOutputOptions(r *jsonread.Reader, key string) error {
+	if key == predict.StaleOutput {
+		var err error
+		b.stale, err = r.Bool()
+		return err
+	}
+	text, err := r.Skip()
+	b.quantiles = text
+	return err
+}
+
+// outputs returns the named outputs that a REST request asks for.
+func (b *body) outputs() (names []string, err error) {
+	if b.quantiles != nil {
+		var text string
+		if json.Unmarshal(b.quantiles, &text) != nil {
+			text = string(b.quantiles)
+		}
+		names, err = predict.ParseQuantiles(text)
+	}
+	if b.stale {
+		names = append(names, predict.StaleOutput)
+	}
+	return names, err
+}
+
+// predictionsWithOutputs returns the predictions and the named outputs of an answer: as one object per row if byRow is set, and
+// otherwise as an object of columns.
+func predictionsWithOutputs(a *serving.Answer, byRow bool) (any, error) {
+	var values []json.RawMessage
+	if err := json.Unmarshal(encodePredictions(a), &values); err != nil {
+		return nil, err
+	}
+	columns := map[string][]json.RawMessage{serving.OutputName: values}
+	for _, m := range a.Made {
+		col, err := tensor.Decode(m.Datatype, m.Raw, m.Nulls, a.Rows)
+		if err != nil {
+			return nil, err
+		}
+		for i := range a.Rows {
+			columns[m.Name] = append(columns[m.Name], rows.AppendJSONValue(nil, col, i))
+		}
+		col.Release()
+	}
+	if !byRow {
+		return columns, nil
+	}
+	objects := make([]map[string]json.RawMessage, a.Rows)
+	for i := range objects {
+		objects[i] = map[string]json.RawMessage{}
+		for name, column := range columns {
+			objects[i][name] = column[i]
+		}
+	}
+	return objects, nil
+}

@@ -1,0 +1,72 @@
+package trainer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/tidemill/tidemill/internal/errtext"
+	"github.com/tidemill/tidemill/internal/retry"
+)
+
+// failsAfter is how long a step must have been failing before a job's status shows it.
+const failsAfter = 3 * time.Second
+
+// failingSteps holds the steps of a job that are failing. It is safe for concurrent use.
+type failingSteps struct {
+	mu  sync.Mutex
+	all map[string]failure // by the step's description
+}
+
+type failure struct {
+	since time.Time
+	err   error // the last error
+}
+
+// recordAttempt records the outcome of an attempt at a step.
+func (f *failingSteps) recordAttempt(step string, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err == nil || errors.Is(err, context.Canceled) {
+		delete(f.all, step)
+		return
+	}
+	if f.all == nil {
+		f.all = map[string]failure{}
+	}
+	f.all[step] = failure{cmp.Or(f.all[step].since, time.Now()), err}
+}
+
+// describePersistent describes the steps that have been failing for failsAfter.
+func (f *failingSteps) describePersistent(now time.Time) (out []string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for step, e := range f.all {
+		if now.Sub(e.since) >= failsAfter {
+			out = append(out, "the trainer cannot "+step+": "+errtext.StripErrorKinds(e.err.Error()))
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+// retry is retry.Do for a step of the job. The job's status shows the step while it fails.
+func (r *jobRunner) retry(ctx context.Context, step string, f func() error) error {
+	defer r.failures.recordAttempt(step, nil)
+	return retry.Do(ctx, r.log, step, func() error {
+		err := f()
+		r.failures.recordAttempt(step, err)
+		return err
+	})
+}
+
+// Steps that are repeated by a loop of their own.
+const (
+	stepCompile  = "read a file of the job"
+	stepOrder    = "read the topic's rows"
+	stepSnapshot = "write a snapshot"
+	stepVersion  = "make a version from a snapshot"
+)

@@ -1,0 +1,144 @@
+package worker
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+)
+
+// usePrecomputedInputs builds the batch's inputs from the precomputed inputs of its blocks. If the job has windowed aggregates, it
+// also assembles the batch's rows (b.rec), from which the aggregates are computed.
+func (b *batchProcessor) usePrecomputedInputs() (err error) {
+	if b.m.Memory != nil {
+		if b.rec, err = batchFromSlices(b.parts); err != nil {
+			return err
+		}
+	}
+	b.times = b.times[:0]
+	for _, p := range b.parts {
+		if len(p.times) > 0 {
+			b.times = append(b.times, p.times[p.lo:p.hi]...)
+		}
+	}
+	b.newest = newestEventTime(b.m.Spec, b.times)
+	if len(b.parts) == 1 {
+		b.in = &b.shared
+		b.parts[0].viewInputs(b.in, &b.offsets)
+		return nil
+	}
+	b.in = &b.own
+	b.in.Reset(b.parts[0].in.Fields, b.parts[0].in.Width)
+	for i := range b.parts {
+		b.parts[i].appendInputs(b.in)
+	}
+	return nil
+}
+
+// buildUsableRows builds b.rec from the batch's parts and drops the unusable rows. If the job has windowed aggregates, the
+// feature checks run later, once the aggregates are computed.
+func (b *batchProcessor) buildUsableRows() (err error) {
+	pieces := make([]tidemill.Batch, len(b.parts))
+	for i := range b.parts {
+		pieces[i] = b.parts[i].batch()
+	}
+	if slices.ContainsFunc(pieces, func(p tidemill.Batch) bool { return p.Offsets != nil }) {
+		for _, p := range pieces {
+			for i := range int(p.Rows.NumRows()) {
+				b.rowOf = append(b.rowOf, p.Offset(i))
+			}
+		}
+	}
+	b.markUndecodable(pieces)
+	if b.rec, err = joinBatches(pieces); err != nil {
+		return err
+	}
+	b.in = &b.own
+	if b.m.Memory == nil {
+		b.dropBadRows(b.m.Plan.Check(b.rec, true))
+	} else {
+		b.dropBadRows(b.m.Memory.RowsExcludedByCondition(b.rec))
+		b.dropBadRows(b.m.Memory.Check(b.rec))
+	}
+	return nil
+}
+
+// detachFromBlocks detaches the batch from the precomputed inputs of its blocks and builds b.rec, so that rows can be removed.
+func (b *batchProcessor) detachFromBlocks() (err error) {
+	if !b.made {
+		return nil
+	}
+	if b.rec == nil { // if the rows are already assembled, keep them, because they contain the windowed aggregates
+		if b.rec, err = batchFromSlices(b.parts); err != nil {
+			return err
+		}
+	}
+	b.made = false
+	if b.in == &b.shared {
+		b.own.Reset(b.shared.Fields, b.shared.Width)
+		b.parts[0].appendInputs(&b.own)
+		b.own.Keys = append(b.own.Keys, b.shared.Keys...)
+		b.in = &b.own
+	}
+	return nil
+}
+
+// scratches is a pool of scratch buffers that all partitions share. At most one buffer per processor is in use at a
+// time, so the buffers stay in the processor caches.
+var scratches = sync.Pool{New: func() any { return new(engine.Scratch) }}
+
+// computeAndRouteIDs computes the ids of the inputs and distributes them among the parameter servers.
+func (b *batchProcessor) computeAndRouteIDs() error {
+	if !b.made {
+		if err := b.m.Plan.Sparse(b.ws, b.in, b.rec, b.state); err != nil {
+			return err
+		}
+		if b.deriver != nil { // derived ids also depend on the numeric inputs
+			if err := b.fillNumbersAndLabels(); err != nil {
+				return err
+			}
+		}
+	}
+	b.derived = b.in
+	if b.deriver != nil {
+		b.derived = b.deriver.Derive(b.in)
+	}
+	scratch, _ := scratches.Get().(*engine.Scratch)
+	b.lookups = engine.Lookups(b.lookups, scratch, b.derived, b.m.Engine)
+	for t := range b.lookups {
+		scratch.SortByShard(&b.lookups[t], len(b.shards))
+	}
+	scratches.Put(scratch)
+	b.sparse = true
+	for t := range b.lookups {
+		b.splitByServer(b.requested, t, b.lookups[t].Unique)
+	}
+	return nil
+}
+
+// fillNumbersAndLabels fills in the numeric inputs and the labels.
+func (b *batchProcessor) fillNumbersAndLabels() error {
+	if err := b.m.Plan.FillDense(b.ws, b.in, b.rec, b.state); err != nil {
+		return err
+	}
+	return b.m.Plan.Labels(b.in, b.rec)
+}
+
+// fillRandomKeys fills in the key of each example, from which its random numbers are derived.
+func (b *batchProcessor) fillRandomKeys() {
+	b.in.Keys = b.in.Keys[:0]
+	if !b.m.Keyed() {
+		return
+	}
+	// The key of a row from the merged log depends only on its position there. It equals the key that the row would
+	// have in a topic of one partition.
+	partition, shift := max(0, b.o.source), b.o.rank(b.rng.First)-b.rng.First
+	for i := range b.in.N {
+		off := b.rng.First + int64(i)
+		if b.rowOf != nil {
+			off = b.rowOf[i]
+		}
+		b.in.Keys = append(b.in.Keys, engine.Key(b.m.Spec.Seed, partition, off+shift))
+	}
+}

@@ -1,0 +1,210 @@
+package worker
+
+import (
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/watermark"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// rowBlock holds rows as they were read. If the feature inputs depend only on the rows, it holds those too. A batch is
+// then just a range of the block, so even a tiny batch has little overhead.
+//
+// The reading goroutine fills a block. The block then belongs to the partition's training loop, until the loop returns
+// it through readAhead.free.
+type rowBlock struct {
+	tidemill.Batch
+	// plan is the feature plan that computed the inputs and event times of all rows. It is nil if the inputs must be
+	// computed batch by batch, because some rows are bad, the offsets have gaps, or the transforms depend on learned
+	// state. The values of windowed aggregates are always filled in per batch.
+	plan  *feature.Plan
+	in    engine.Inputs
+	times []int64 // event times in Unix milliseconds, feature.NoTime where there is none
+	plain bool    // every field of every row has exactly one id, so a range of rows maps directly to a range of ids
+	refs  int     // number of references to the block, from the read-ahead buffer and from the parts of batches
+}
+
+// precomputePlan describes the inputs that can be precomputed for a block, before its batches are formed.
+type precomputePlan struct {
+	plan   *feature.Plan  // feature plan; nil if no inputs can be precomputed
+	memory *windowed.Plan // plan of the windowed aggregates; nil if the job has none
+	late   []int          // numeric inputs that are filled in later; see feature.Plan.DenseIndexesReading
+}
+
+// newPrecomputePlan determines which inputs of a model can be precomputed. None can if windowed aggregates feed anything other
+// than numeric inputs.
+func newPrecomputePlan(m *model.Model) precomputePlan {
+	e := precomputePlan{plan: m.Plan, memory: m.Memory}
+	if m.Memory != nil {
+		var ok bool
+		if e.late, ok = m.Plan.DenseIndexesReading(m.Memory.OutputColumnNames()); !ok {
+			e.plan = nil
+		}
+	}
+	return e
+}
+
+// precomputeInputs precomputes the inputs of the block's rows, if possible. ws must be a workspace of e.plan.
+func (k *rowBlock) precomputeInputs(e precomputePlan, ws *feature.Workspace) {
+	plan := e.plan
+	k.plan = nil
+	if plan == nil || k.Rows.NumRows() == 0 || k.Offsets != nil || len(k.Bad) > 0 || plan.HasLearnedTransforms() {
+		return
+	}
+	// Errors are ignored here. They occur again, and are reported, when a batch is built from the rows.
+	if len(plan.Check(k.Rows, true)) > 0 ||
+		plan.Sparse(ws, &k.in, k.Rows, nil) != nil || plan.FillDenseExcept(ws, &k.in, k.Rows, nil, e.late) != nil || plan.Labels(&k.in, k.Rows) != nil {
+		return
+	}
+	if e.memory != nil && len(e.memory.Check(k.Rows)) > 0 {
+		return
+	}
+	k.times = clearFutureTimes(plan.RowEventTimes(k.times, k.Rows), k.Appended)
+	k.plain = !slices.Contains(plan.Shape().IsMulti, true)
+	k.plan = plan
+}
+
+// clockSlack is the amount by which an event time may be ahead of the stream's clock.
+const clockSlack = time.Minute
+
+// clearFutureTimes replaces event times that are later than the given arrival time with feature.NoTime. A single wrong
+// clock must not advance the job's event time.
+func clearFutureTimes(times []int64, at time.Time) []int64 {
+	if at.IsZero() {
+		return times
+	}
+	last := at.Add(clockSlack).UnixMilli()
+	for i, ms := range times {
+		if ms > last {
+			times[i] = feature.NoTime
+		}
+	}
+	return times
+}
+
+// blockSlice is the range [lo, hi) of a block's rows. The field rng holds their offsets in the log.
+type blockSlice struct {
+	*rowBlock
+	rng    tidemill.Range
+	lo, hi int // row indexes; valid only if the block has a plan
+}
+
+// batch returns the part's rows; the caller releases them.
+func (p *blockSlice) batch() tidemill.Batch { return p.Slice(p.rng) }
+
+// newestEventTime returns the newest of a batch's event times, or 0 if it has none. From edition 3 of the learning rules on, it
+// ignores an isolated time far ahead of the following ones.
+func newestEventTime(s *tidemill.Spec, times []int64) int64 {
+	if edition.RobustWatermark.In(s.Rules) {
+		return watermark.NewestPlausibleTime(times, s.Time.MaxOutOfOrder)
+	}
+	most := int64(feature.NoTime)
+	for _, ms := range times {
+		most = max(most, ms)
+	}
+	if most == feature.NoTime {
+		return 0
+	}
+	return most
+}
+
+// viewInputs fills its first argument with the inputs of the part. The slices alias those of the block, with two exceptions:
+// Keys, and Offsets if the rows have varying numbers of ids. Offsets then uses the given buffer.
+func (p *blockSlice) viewInputs(in *engine.Inputs, offsets *[]int32) {
+	b, n := &p.in, p.hi-p.lo
+	in.N, in.Fields, in.Width, in.Values = n, b.Fields, b.Width, nil
+	first, last := p.lo*b.Fields, p.hi*b.Fields
+	if p.plain {
+		in.IDs, in.Offsets = b.IDs[first:last], b.Offsets[:n*b.Fields+1]
+	} else {
+		from := b.Offsets[first]
+		in.IDs = b.IDs[from:b.Offsets[last]]
+		*offsets = (*offsets)[:0]
+		for _, off := range b.Offsets[first : last+1] {
+			*offsets = append(*offsets, off-from)
+		}
+		in.Offsets = *offsets
+	}
+	in.Dense, in.Labels, in.Weights = b.Dense[p.lo*b.Width:p.hi*b.Width], b.Labels[p.lo:p.hi], nil
+	if len(b.Weights) > 0 {
+		in.Weights = b.Weights[p.lo:p.hi]
+	}
+	in.Times = nil
+	if len(b.Times) > 0 {
+		in.Times = b.Times[p.lo:p.hi]
+	}
+}
+
+// appendInputs appends the part's inputs to the given inputs.
+func (p *blockSlice) appendInputs(in *engine.Inputs) {
+	b := &p.in
+	first, last := p.lo*b.Fields, p.hi*b.Fields
+	from, at := b.Offsets[first], int32(len(in.IDs))
+	in.IDs = append(in.IDs, b.IDs[from:b.Offsets[last]]...)
+	if n := len(in.Offsets); p.plain && n+last-first <= len(b.Offsets) {
+		// with one id per field, the offsets of both the block and the batch are 0, 1, 2, …
+		in.Offsets = append(in.Offsets, b.Offsets[n:n+last-first]...)
+	} else {
+		for _, off := range b.Offsets[first+1 : last+1] {
+			in.Offsets = append(in.Offsets, off-from+at)
+		}
+	}
+	in.Dense = append(in.Dense, b.Dense[p.lo*b.Width:p.hi*b.Width]...)
+	in.Labels = append(in.Labels, b.Labels[p.lo:p.hi]...)
+	if len(b.Weights) > 0 {
+		in.Weights = append(in.Weights, b.Weights[p.lo:p.hi]...)
+	}
+	if len(b.Times) > 0 {
+		in.Times = append(in.Times, b.Times[p.lo:p.hi]...)
+	}
+	in.N += p.hi - p.lo
+}
+
+// batchFromSlices returns the rows of parts as one batch; the caller releases it.
+func batchFromSlices(parts []blockSlice) (arrow.RecordBatch, error) {
+	pieces := make([]tidemill.Batch, len(parts))
+	for i := range parts {
+		pieces[i] = parts[i].batch()
+	}
+	return joinBatches(pieces)
+}
+
+// joinBatches returns the rows of pieces as one batch, and takes over the pieces' references.
+func joinBatches(pieces []tidemill.Batch) (arrow.RecordBatch, error) {
+	if len(pieces) == 1 {
+		return pieces[0].Rows, nil
+	}
+	return concat(pieces)
+}
+
+// concat joins the pieces in which a batch was read, and releases them.
+func concat(pieces []tidemill.Batch) (arrow.RecordBatch, error) {
+	// Pieces that were read before a column was added lack that column. The newest piece has all columns.
+	fit := rows.NewSchemaConverter(pieces[len(pieces)-1].Rows.Schema(), nil)
+	parts := make([]arrow.RecordBatch, 0, len(pieces))
+	defer func() {
+		for _, p := range parts {
+			p.Release()
+		}
+		for _, p := range pieces {
+			p.Rows.Release()
+		}
+	}()
+	for _, p := range pieces {
+		part, err := fit.Fit(p.Rows)
+		if err != nil {
+			return nil, err
+		}
+		parts = append(parts, part)
+	}
+	return rows.Concat(parts, nil)
+}
