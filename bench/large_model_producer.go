@@ -151,7 +151,7 @@ func (l *largeModelProducer) failure() error {
 }
 
 // oldestUnlearnedAge returns how long ago the oldest row that the model has not learned was appended. The argument known is the number
-// of rows that the model has learned. age returns 0 if the model has learned all rows.
+// of rows that the model has learned. oldestUnlearnedAge returns 0 if the model has learned all rows.
 func (l *largeModelProducer) oldestUnlearnedAge(known int64) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -82,8 +82,8 @@ func (j *newJob) chooseAnomalyNumberSteps(ctx context.Context, s *tidemill.Spec)
 
 // addAnomalyAlerts adds the rate of alerts and its notices to the status of a job without a label.
 func (st *Status) addAnomalyAlerts(s *tidemill.Spec) {
-	st.Alerts, st.Notices = st.Validation.RecentAlerts(s), slices.Clone(st.Notices)
-	if what := st.Alerts.HighRateWarning(); what != "" {
+	st.Alerts, st.Notices = st.Validation.Alerts(s), slices.Clone(st.Notices)
+	if what := st.Alerts.Flood(); what != "" {
 		st.Notices = append(st.Notices, wire.Notice{Kind: wire.NoticeAlerts, What: what})
 	}
 	if st.Alerts.Full {

@@ -54,7 +54,7 @@ func (svc *Service) submitWithLabelJoin(ctx context.Context, s *Submission, doc 
 	}
 	started, err := svc.submitPipe(ctx, &Submission{YAML: []byte(rows.SQL), File: s.File, UntilEnd: untilEnd})
 	if err != nil {
-		return SubmitStatus{}, rows.RemapError(err)
+		return SubmitStatus{}, rows.Located(err)
 	}
 	var st SubmitStatus
 	if untilEnd {
@@ -103,7 +103,7 @@ func (svc *Service) validateBeforePipe(ctx context.Context, s *Submission, rows 
 
 // placeholderTopic creates an empty topic in scratch with the columns and partitions that the pipe's topic will have.
 func (svc *Service) placeholderTopic(ctx context.Context, scratch source.Stream, doc *spec.Document, rows *sql.Rows) (source.Topic, error) {
-	input, err := rows.InputSettings()
+	input, err := rows.Input()
 	if err != nil {
 		return nil, err
 	}
@@ -223,7 +223,7 @@ type labelJoinSpec struct {
 // wantedAndExistingJoins returns the join that a statement requests, and the join of an existing pipe.
 func wantedAndExistingJoins(rows *sql.Rows, pipe *wire.PipeStatus, file string) (own, theirs labelJoinSpec, err error) {
 	if own, err = parseLabelJoin(rows.SQL, file); err != nil {
-		return own, theirs, rows.RemapError(err)
+		return own, theirs, rows.Located(err)
 	}
 	theirs, err = parseLabelJoin(pipe.SQL, "pipe "+pipe.Name)
 	return own, theirs, err

@@ -53,7 +53,7 @@ type Status struct {
 	// the gate has scored rows, and with gate.mode off.
 	Served *tidemill.ServedLoss `json:"served,omitempty"`
 	// Alerts takes the place of Served in a job without a label. Progress and Recent then have the rate of alerts as their loss.
-	Alerts *progress.AlertSummary `json:"alerts,omitempty"`
+	Alerts *progress.Alerts `json:"alerts,omitempty"`
 	// Live compares the serving version with the constant baseline on the newest rows. It is set while the gate
 	// monitors that version.
 	Live *gate.Reign `json:"live,omitempty"`
@@ -93,13 +93,13 @@ type Status struct {
 	// Notices are warnings that the newest rows differ from the job's expectations, or that the model is not learning.
 	Notices []wire.Notice `json:"notices,omitempty"`
 	// Windows compares the windowed aggregates of training with those of requests. It is nil until there are enough rows.
-	Windows *wire.WindowSkewCheck `json:"windows,omitempty"`
+	Windows *wire.WindowCheck `json:"windows,omitempty"`
 	// Blocked lists the nodes that cannot reach each other, and therefore do not share the job's work.
-	Blocked []wire.BlockedConnection `json:"blocked,omitempty"`
+	Blocked []wire.Blocked `json:"blocked,omitempty"`
 	// Waits describes why the job cannot proceed: a role has no node, or a response is several seconds overdue.
 	Waits string `json:"waits,omitempty"`
 	// Bounds describes what limits the rate of a running job.
-	Bounds []wire.Bottleneck `json:"bounds,omitempty"`
+	Bounds []wire.Bound `json:"bounds,omitempty"`
 	// Problems lists what keeps the job from training, or its model from being judged or updated, the most severe first.
 	// It covers the fields Trouble, Notices, Blocked and Waits.
 	Problems []wire.Problem `json:"problems,omitempty"`
@@ -305,8 +305,8 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		}
 	}
 	if st.Validation != nil {
-		st.Progress = st.Validation.TotalReport()
-		st.Recent = st.Validation.RecentReport(progress.RecentExamples)
+		st.Progress = st.Validation.Total()
+		st.Recent = st.Validation.Recent(progress.RecentExamples)
 		if why := progress.ModelWarning(&a.Spec, st.Recent, st.Bad.Counts); why != "" {
 			st.Notices = append(slices.Clone(st.Notices), wire.Notice{Kind: wire.NoticeLoss, What: why})
 		}
@@ -338,7 +338,7 @@ func (svc *Service) addTrainingProgress(ctx context.Context, st *Status, a *tide
 	// Read the leader's state after the parameter server has responded. The leader can then convert every position in
 	// that response from the merged log to partition offsets.
 	now, _ := svc.cfg.Leader.Live(a.Job)
-	if cut := now.TrainedCut(a, &s); cut != nil {
+	if cut := now.Trained(a, &s); cut != nil {
 		behind(cut)
 	}
 	st.Examples, st.Bounds = s.Examples, bound.RateLimitsOf(a, now, s.Cut, st.Behind)

@@ -10,7 +10,7 @@
 // retain. A process that takes over a model needs only the store.
 //
 //	judge.go            follows jobs and members, and starts runs; unclaimed_models.go finds models without a judge
-//	model_judge.go              the loop for one model, and the interface of the two policies
+//	model_judge.go      the loop for one model, and the interface of the two policies
 //	skip_versions.go    skips versions if too many wait
 //	recover.go          restores a run's state from the store
 //	operator_orders.go  promote and rollback; version_label.go has version labels

@@ -45,12 +45,12 @@ func (j *Judge) Curves(ctx context.Context, model string) (*quality.Evaluation, 
 }
 
 // Importance measures the permutation importance of a recent version's columns, on rows that it was not trained on.
-func (j *Judge) Importance(ctx context.Context, model string) (*quality.ColumnImportance, error) {
+func (j *Judge) Importance(ctx context.Context, model string) (*quality.Matters, error) {
 	e, _, err := j.evaluateOnRecentRows(ctx, model, true)
 	if err != nil {
 		return nil, err
 	}
-	return &quality.ColumnImportance{Version: e.Version, Importance: e.Importance}, nil
+	return &quality.Matters{Version: e.Version, Importance: e.Importance}, nil
 }
 
 // evaluateOnRecentRows evaluates the champion or an earlier version on rows that it was not trained on. It also returns that
@@ -119,7 +119,7 @@ func (j *Judge) versionWithUnseenRows(ctx context.Context, log *evaluator.Opened
 }
 
 func (j *Judge) evaluateUnseen(ctx context.Context, log *evaluator.OpenedTopic, v *snapshot.VersionManifest, importance bool) (*evaluator.Evaluation, error) {
-	files, err := j.cfg.Tables.ReadFromManifest(ctx, j.cfg.Bucket, v, nil)
+	files, err := j.cfg.Tables.ReadFiles(ctx, j.cfg.Bucket, v, nil)
 	if err != nil {
 		return nil, err
 	}

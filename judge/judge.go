@@ -39,9 +39,9 @@ type Config struct {
 	Logger *slog.Logger
 	Events Events
 	// Isolator runs engines that may crash in a child process. If it is nil, all engines run in this process.
-	Isolator engine.IsolatedCompiler
+	Isolator engine.Isolator
 	// Tables shares large tables with the other roles of the process; nil shares them only within the judge.
-	Tables *snapshot.TableCache
+	Tables *snapshot.Cache
 	// ScoreBatch is how many rows are scored at a time; default 256.
 	ScoreBatch int
 
@@ -136,7 +136,7 @@ const (
 // New returns a Judge. Call Run to start it.
 func New(cfg Config) *Judge {
 	if cfg.Tables == nil {
-		cfg.Tables = new(snapshot.TableCache)
+		cfg.Tables = new(snapshot.Cache)
 	}
 	if cfg.ScoreBatch <= 0 {
 		cfg.ScoreBatch = 256
@@ -449,7 +449,7 @@ func (j *Judge) Busy(model string) bool {
 }
 
 // unregisterFinishedRun unregisters a run that has finished judging its model, and returns true. If new work has arrived for the run,
-// leave keeps it and returns false.
+// unregisterFinishedRun keeps it and returns false.
 func (j *Judge) unregisterFinishedRun(r *modelJudge, left idleModel) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()

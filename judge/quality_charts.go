@@ -17,7 +17,7 @@ import (
 
 // History returns a model's versions, served losses and changes of champion. For incremental fetching, it omits the
 // versions with numbers ≤ after, except for the newest one, and the champion records with numbers ≤ since.
-func (j *Judge) History(ctx context.Context, model string, after, since int64) (*quality.GateRecords, error) {
+func (j *Judge) History(ctx context.Context, model string, after, since int64) (*quality.Judged, error) {
 	numbers, err := j.versionsAfter(ctx, model, after)
 	if err != nil {
 		return nil, err
@@ -26,7 +26,7 @@ func (j *Judge) History(ctx context.Context, model string, after, since int64) (
 	if err != nil {
 		return nil, err
 	}
-	h := &quality.GateRecords{Model: model, Versions: []quality.Version{}, Served: []quality.ChampionLosses{}, Changes: nonRoutineRecords(records, first)}
+	h := &quality.Judged{Model: model, Versions: []quality.Version{}, Served: []quality.Served{}, Changes: nonRoutineRecords(records, first)}
 	if len(records) > 0 {
 		h.Seq = records[len(records)-1].Seq
 	}
@@ -67,7 +67,7 @@ func (j *Judge) History(ctx context.Context, model string, after, since int64) (
 			}
 		}
 	}
-	slices.SortFunc(h.Served, func(a, b quality.ChampionLosses) int { return cmp.Compare(a.At, b.At) })
+	slices.SortFunc(h.Served, func(a, b quality.Served) int { return cmp.Compare(a.At, b.At) })
 	return h, nil
 }
 
@@ -82,11 +82,11 @@ func qualityPointOf(m *snapshot.VersionManifest) quality.Version {
 	return out
 }
 
-func servedLossesOf(d *tidemill.Decision) []quality.ChampionLosses {
+func servedLossesOf(d *tidemill.Decision) []quality.Served {
 	for _, c := range d.Evidence {
 		v := c.Values
 		if c.Name == quality.CheckServed {
-			return []quality.ChampionLosses{{At: d.At.UnixMicro(), Losses: quality.Losses{Version: int64(v["version"]), Rows: int64(v["rows"]), Loss: v["loss"], Constant: v["constant_loss"]}}}
+			return []quality.Served{{At: d.At.UnixMicro(), Losses: quality.Losses{Version: int64(v["version"]), Rows: int64(v["rows"]), Loss: v["loss"], Constant: v["constant_loss"]}}}
 		}
 	}
 	return nil
@@ -158,8 +158,8 @@ func (j *Judge) championRecords(ctx context.Context, model string, after int64) 
 }
 
 // nonRoutineRecords returns the champion records other than those in which a version simply succeeds its predecessor.
-func nonRoutineRecords(records []tidemill.Champion, first bool) []quality.ChampionChange {
-	out := []quality.ChampionChange{}
+func nonRoutineRecords(records []tidemill.Champion, first bool) []quality.Change {
+	out := []quality.Change{}
 	for i, c := range records {
 		if i == 0 && !first {
 			continue
@@ -173,7 +173,7 @@ func nonRoutineRecords(records []tidemill.Champion, first bool) []quality.Champi
 		if next || gate.ContinuesRival(&c) {
 			continue
 		}
-		t := quality.ChampionChange{Seq: c.Seq, At: c.At.UnixMilli(), Version: c.Version, By: c.By, Why: c.Why}
+		t := quality.Change{Seq: c.Seq, At: c.At.UnixMilli(), Version: c.Version, By: c.By, Why: c.Why}
 		if constant {
 			t.Version = 0
 		}

@@ -84,8 +84,8 @@ func newGateDriver(ctx context.Context, r *modelJudge, cfg gate.Config, lineage 
 		Gate: cfg, Lineage: lineage, Running: running, Rows: r.rows, Models: r.models, Records: r.records, Relay: r.j.deltaRelayFor(r.model), Logger: r.log,
 		Backlog:  func(ctx context.Context, job string) (int64, error) { return r.j.rowsAtSubmit(ctx, r.model, job) },
 		Rivals:   func() map[string]string { return r.j.rivalsOf(r.model) },
-		Requests: func(ctx context.Context) *skew.RequestStats { return r.j.reports.MergedReport(ctx, r.model) },
-		Presence: func(ctx context.Context) (*skew.ColumnPresence, error) {
+		Requests: func(ctx context.Context) *skew.Requests { return r.j.reports.MergedReport(ctx, r.model) },
+		Presence: func(ctx context.Context) (*skew.Presence, error) {
 			return skew.MeasureColumnPresence(ctx, r.j.cfg.Source, &r.rows.Spec)
 		},
 	})

@@ -8,15 +8,15 @@
 //
 // A lease per pipe only avoids duplicate work. Its holder runs one lane per source partition:
 //
-//	pipes.go         the pipes that run in this process, and commands to them
-//	submit.go        checks a statement against its topics and creates a Record
-//	record.go        the cluster's record of a pipe
-//	pipe_runner.go           runs one pipe
-//	lane.go          one partition: read, transform, append
-//	query.go         the transformation of rows
-//	windowed.go      windowed aggregates as of the lane's position in the log
-//	champion_cache.go     predictions by the serving version
-//	dedup.go         drops rows whose id has come before
-//	label_join.go    delayed labels from another topic
+//	pipes.go                the pipes that run in this process, and commands to them
+//	submit.go               checks a statement against its topics and creates a Record
+//	record.go               the cluster's record of a pipe
+//	pipe_runner.go          runs one pipe
+//	lane.go                 one partition: read, transform, append
+//	query.go                the transformation of rows
+//	windowed.go             windowed aggregates as of the lane's position in the log
+//	champion_cache.go       predictions by the serving version
+//	dedup.go                drops rows whose id has come before
+//	label_join.go           delayed labels from another topic
 //	label_wait_estimate.go  the disk space used while waiting for labels
 package pipe

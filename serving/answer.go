@@ -60,7 +60,7 @@ func (v *version) answer(ctx context.Context, model string, client any, c *Call,
 	if v.windows != nil {
 		a.MemoryThrough, a.Stale = v.windows.newestAppendTime(), v.windows.stale()
 	}
-	a.Stale = a.Stale || c.stale > 0 && v.model.WindowPlan().HasForecasts()
+	a.Stale = a.Stale || c.stale > 0 && v.model.WindowPlan().Forecasts()
 	a.queued, a.computed = began.Sub(start), q.now().Sub(began)
 	for i, p := range a.Values {
 		if p-p != 0 {
@@ -88,7 +88,7 @@ func (v *version) decodeAndPredict(ctx context.Context, c *Call, place []int, ro
 	if c.tally.model != nil {
 		h.values = c.tally.addToCounters(v, c, batch, place, h.values)
 	}
-	if v.windows != nil && (v.constant == nil || len(c.Made) > 0 || v.model.WindowPlan().HasForecasts()) && !v.suppliesAllAggregates(place) {
+	if v.windows != nil && (v.constant == nil || len(c.Made) > 0 || v.model.WindowPlan().Forecasts()) && !v.suppliesAllAggregates(place) {
 		if batch, c.stale, err = v.windows.addAggregates(batch, now, v.model.Version().Watermark); err != nil {
 			return nil, err
 		}

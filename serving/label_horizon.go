@@ -25,7 +25,7 @@ func (e labelHorizonError) Unwrap() error { return e.error }
 // them.
 func (v *version) checkLabelHorizon(c *Call, batch arrow.RecordBatch, now time.Time) error {
 	plan := v.model.WindowPlan()
-	if !plan.HasForecasts() {
+	if !plan.Forecasts() {
 		if c.stale > 0 && c.tally.model != nil {
 			c.tally.model.requests.AddStale(int(batch.NumRows()), c.stale)
 			trySignal(c.tally.server.counted)
@@ -35,7 +35,7 @@ func (v *version) checkLabelHorizon(c *Call, batch arrow.RecordBatch, now time.T
 	if slices.Contains(c.Made, predict.StaleOutput) {
 		return nil
 	}
-	if err := plan.StaleRowError(batch, v.model.Version().Model, now.UnixMilli()); err != nil {
+	if err := plan.Refusal(batch, v.model.Version().Model, now.UnixMilli()); err != nil {
 		return labelHorizonError{err}
 	}
 	return nil

@@ -169,7 +169,7 @@ const reportEvery = 500 * time.Millisecond
 
 // ReportRequests calls f with the counts of each model that has had new requests, until ctx ends. If f fails, it is
 // called again later.
-func (s *Server) ReportRequests(ctx context.Context, f func(model string, r *skew.RequestStats) error) {
+func (s *Server) ReportRequests(ctx context.Context, f func(model string, r *skew.Requests) error) {
 	reported := map[*servedModel]int64{} // number of rows in the last report
 	for {
 		select {

@@ -50,7 +50,7 @@ type servedModel struct {
 
 	following sync.WaitGroup // goroutines that follow topics and deltas
 
-	memory    snapshot.MemoryPool // buffers of unloaded versions, for reuse by later ones
+	memory    snapshot.Memory // buffers of unloaded versions, for reuse by later ones
 	footprint footprint
 	loaded    time.Time // time of the last load of a version; owned by the goroutine that follows the model
 
@@ -99,7 +99,7 @@ func newConstantVersion(v *version, values []float32) *version {
 
 // newVersion wraps a loaded model. The caller holds the first reference, and free runs when the last one is released.
 func newVersion(m *predict.Model, f *windowState, free func()) (v *version, err error) {
-	v = &version{number: m.Version().Number, model: m, windows: f, rows: m.Spec().Serve.MaxBatch, computes: len(m.Features().ComputedColumns()) > 0, free: free}
+	v = &version{number: m.Version().Number, model: m, windows: f, rows: m.Spec().Serve.MaxBatch, computes: len(m.Features().Computed()) > 0, free: free}
 	if v.rows <= 0 {
 		v.rows = 1024
 	}
@@ -157,7 +157,7 @@ func acceptedInputs(m *predict.Model) []inputWithRole {
 		if c.Name == now {
 			in.role = roleNow
 		}
-		if plan != nil && slices.Contains(plan.OutputColumnNames(), c.Name) {
+		if plan != nil && slices.Contains(plan.Made(), c.Name) {
 			in.role = roleMade
 		}
 		all = append(all, in)
@@ -167,15 +167,15 @@ func acceptedInputs(m *predict.Model) []inputWithRole {
 			all = append(all, inputWithRole{feature.Column{Name: f.Name, Type: f.Type}, r})
 		}
 	}
-	if plan.HasAggregates() {
-		for _, f := range plan.RequestColumns() {
+	if plan.Aggregates() {
+		for _, f := range plan.Requested() {
 			add(f, roleSource)
 		}
-		for _, f := range plan.TimeSourceColumns() {
+		for _, f := range plan.TimeFields() {
 			add(f, roleTime)
 		}
 	}
-	if plan.HasForecasts() {
+	if plan.Forecasts() {
 		add(arrow.Field{Name: windowed.StaleStepsColumnName(m.Spec()), Type: arrow.PrimitiveTypes.Float64}, roleBeyond)
 	}
 	if !m.Spec().HasLabel() {

@@ -69,7 +69,7 @@ func onOneNode(s *tidemill.Spec) bool {
 }
 
 // fillNodeLimits fills in the limits that a job's spec puts on its nodes.
-func fillNodeLimits(s *tidemill.Spec, live *wire.LiveJobStatus) {
+func fillNodeLimits(s *tidemill.Spec, live *wire.JobLive) {
 	live.OneNode, live.MostWorkers = onOneNode(s), s.Train.Parallelism
 }
 

@@ -28,7 +28,7 @@ type sequencer struct {
 	r      *jobRunner
 	a      tidemill.Assignment // the job's record; only its spec, origins and identity are used
 	number int64
-	cache  *merged.RowCache
+	cache  *merged.Cache
 	rank   int64
 	at     tidemill.Cut // the topic's offsets that correspond to the current position in the merged log
 	// waiting holds the deadlines of merged rows that may still be waiting for enough rows to fill a round, oldest
@@ -53,9 +53,9 @@ func (r *jobRunner) startSequencer(ctx context.Context, e *core.Effect) {
 	s.cache, r.sequenced = cache, cache
 	cache.Drop(s.at)
 	m := r.model.Load()
-	r.ownColumns = rows.Columns{Unread: m.UnreadColumns()}
+	r.ownColumns = rows.Columns{Unread: m.Unread()}
 	if m.Memory != nil {
-		r.earlierColumns.Only = m.Memory.SourceColumns()
+		r.earlierColumns.Only = m.Memory.Sources()
 	}
 	r.sequencers.Go(func() {
 		defer remove()
@@ -66,23 +66,23 @@ func (r *jobRunner) startSequencer(ctx context.Context, e *core.Effect) {
 
 // grantRowReader returns the function that reads the rows of a grant from the sequencer's cache, or nil if the grant is not
 // for a lane. The goroutine of main calls grantRowReader, and any goroutine may call the result.
-func (r *jobRunner) grantRowReader(e *core.Effect, lanes int) func(yield func(wire.GrantedRows) bool) {
+func (r *jobRunner) grantRowReader(e *core.Effect, lanes int) func(yield func(wire.Parcel) bool) {
 	if e.Order.Rows == 0 {
 		return nil
 	}
 	cache, span, share := r.sequenced, e.Order, order.LaneShareOf(&e.Run, e.Partition, lanes)
 	own, earlier := r.ownColumns, r.earlierColumns
-	return func(yield func(wire.GrantedRows) bool) {
+	return func(yield func(wire.Parcel) bool) {
 		for b := range cache.Read(span, share, own) {
-			if !yield(wire.GrantedRows{Batch: b}) {
+			if !yield(wire.Parcel{Batch: b}) {
 				return
 			}
 		}
 		if earlier.Only == nil || share.Skip == 0 {
 			return
 		}
-		for b := range cache.Read(span, share.PrecedingShare(), earlier) {
-			if !yield(wire.GrantedRows{Batch: b, Earlier: true}) {
+		for b := range cache.Read(span, share.Earlier(), earlier) {
+			if !yield(wire.Parcel{Batch: b, Earlier: true}) {
 				return
 			}
 		}
@@ -141,7 +141,7 @@ func (s *sequencer) read(ctx context.Context) error {
 	until, lastRows := time.Now().Add(spec.Train.Linger), time.Now()
 	for {
 		// With wide rows or many lanes, the cache fills before the grants do. Two rounds keep the workers busy.
-		if err := s.cache.WaitForSpace(ctx, s.at.Rows()-2*order.MaxRoundRows(&spec.Train)); err != nil {
+		if err := s.cache.Await(ctx, s.at.Rows()-2*order.MaxRoundRows(&spec.Train)); err != nil {
 			return err
 		}
 		next, err := seq.Next(ctx, spanRows, until)

@@ -54,7 +54,7 @@ func (l *localWorkerLink) Send(job string, r *wire.Report) error {
 	l.t.mu.Lock()
 	l.job = job
 	if run.spent == nil {
-		run.spent = map[int]wire.WorkerTimes{}
+		run.spent = map[int]wire.Spent{}
 	}
 	if r.Partition < len(run.asg.Partitions) {
 		run.spent[r.Partition] = r.Spent

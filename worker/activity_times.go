@@ -57,11 +57,11 @@ func (s *stopwatch) switchActivity(from, to activity, now time.Time) {
 }
 
 // recentTimes returns the recent sums.
-func (s *stopwatch) recentTimes() wire.WorkerTimes {
+func (s *stopwatch) recentTimes() wire.Spent {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return wire.WorkerTimes{Computing: s.sums[computes], OnServers: s.sums[awaitsServers], OnRows: s.sums[awaitsRows]}
+	return wire.Spent{Computing: s.sums[computes], OnServers: s.sums[awaitsServers], OnRows: s.sums[awaitsRows]}
 }
 
 // setActivity records the loop's next activity.

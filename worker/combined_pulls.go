@@ -93,7 +93,7 @@ func (s *laneCallCombiner) pull(ctx context.Context, ps wire.PS, lanes []int, re
 }
 
 // joinPullGroup adds a pull to the open group of its round. If there is none, it opens one, and the caller becomes the leader,
-// which sends the combined request. join also returns the position of the pull's first id in each of the group's
+// which sends the combined request. joinPullGroup also returns the position of the pull's first id in each of the group's
 // tables. The group is nil if there is no lane to wait for.
 func (s *laneCallCombiner) joinPullGroup(lanes []int, req *wire.PullRequest) (g *pullGroup, starts []int, leads bool) {
 	s.mu.Lock()

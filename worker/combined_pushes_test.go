@@ -128,7 +128,7 @@ func TestStopwatch(t *testing.T) {
 		now = now.Add(step.after)
 		s.switchActivity(step.from, step.to, now)
 	}
-	if got, want := s.recentTimes(), (wire.WorkerTimes{Computing: 300 * time.Millisecond, OnServers: 200 * time.Millisecond, OnRows: longestIdle}); got != want {
+	if got, want := s.recentTimes(), (wire.Spent{Computing: 300 * time.Millisecond, OnServers: 200 * time.Millisecond, OnRows: longestIdle}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

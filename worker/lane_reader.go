@@ -69,7 +69,7 @@ func (g *mergedLog) open(ctx context.Context) (*merged.SpanFetcher, error) {
 
 // unusedColumns returns the columns that the job's model does not read.
 func (g *mergedLog) unusedColumns(m *model.Model) map[string]bool {
-	g.once.Do(func() { g.unread = m.UnreadColumns() })
+	g.once.Do(func() { g.unread = m.Unread() })
 	return g.unread
 }
 
@@ -106,7 +106,7 @@ type laneReader struct {
 type laneRun struct {
 	tidemill.Range
 	span  order.Span
-	share order.LaneShare
+	share order.Share
 	floor int64 // all rows before this position of the merged log have been trained; copied from wire.Grant.Floor
 
 	sent []tidemill.Batch // the run's rows, at offsets that count from 0; nil if they did not come with the grant
@@ -118,7 +118,7 @@ type laneRun struct {
 func newLaneReader(log *mergedLog, fetcher *merged.SpanFetcher, number int, from int64, m *model.Model) *laneReader {
 	l := &laneReader{log: log, fetcher: fetcher, number: number, unread: log.unusedColumns(m), wake: make(chan struct{}, 1), end: from, position: from}
 	if m.Memory != nil {
-		l.sources = m.Memory.SourceColumns()
+		l.sources = m.Memory.Sources()
 	}
 	return l
 }
@@ -149,8 +149,8 @@ func (l *laneReader) addGrant(g *wire.Grant, done int64) error {
 	if g.Order.Rows != g.Run.Count*run.share.Every || len(g.Order.From) > len(l.log.parts.Topic) {
 		return fmt.Errorf("the row order in a grant for lane %d does not match its rounds or the topic: %w", l.number, tidemill.ErrCorrupt)
 	}
-	earlier := batchesIfComplete(g.Earlier, run.share.PrecedingShare().CountInSpan(run.span))
-	run.sent, run.earlier = batchesIfComplete(g.Rows, run.share.CountInSpan(run.span)), &earlier
+	earlier := batchesIfComplete(g.Earlier, run.share.Earlier().Of(run.span))
+	run.sent, run.earlier = batchesIfComplete(g.Rows, run.share.Of(run.span)), &earlier
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.runs = slices.DeleteFunc(l.runs, func(r laneRun) bool { return r.Next <= done })
@@ -300,7 +300,7 @@ func (l *laneReader) openRun(ctx context.Context) (err error) {
 
 // readEarlierRowsInRounds reads the rows that precede the lane's in each round of a run.
 func (l *laneReader) readEarlierRowsInRounds(ctx context.Context, run *laneRun) ([]tidemill.Batch, error) {
-	view, err := l.fetch(ctx, run.span, run.share.PrecedingShare())
+	view, err := l.fetch(ctx, run.span, run.share.Earlier())
 	if err != nil {
 		return nil, err
 	}
@@ -311,7 +311,7 @@ func (l *laneReader) readEarlierRowsInRounds(ctx context.Context, run *laneRun) 
 }
 
 // fetch waits for a share of the rows of a span, from the trainer in this process or from the stream.
-func (l *laneReader) fetch(ctx context.Context, span order.Span, share order.LaneShare) (*merged.ShareIterator, error) {
+func (l *laneReader) fetch(ctx context.Context, span order.Span, share order.Share) (*merged.ShareIterator, error) {
 	for wait := (retry.Backoff{First: retryFirst, Most: retryMax}); ; {
 		view, err := l.fetcher.Open(ctx, l.log.w.cfg.Sequenced.Of(l.log.lineage), span, share)
 		if err == nil || !wire.IsTransient(err) || !wait.Wait(ctx) {

@@ -61,7 +61,7 @@ func (b *batchProcessor) findNonFiniteRows() ([]feature.BadRow, error) {
 }
 
 // findRowsToOmit selects rows to omit from n rows, so that the predicate ok accepts the rest. The predicate must reject the
-// set of all rows and accept the empty set. Going through the rows in order, poisoned omits each row that makes the
+// set of all rows and accept the empty set. Going through the rows in order, findRowsToOmit omits each row that makes the
 // predicate reject the rows kept so far. That is either a row that is bad by itself, or the row that makes a sum
 // overflow. Each omitted row costs about log n calls of the predicate.
 func findRowsToOmit(n int, ok func(idx []int) bool) []int {
@@ -100,7 +100,7 @@ func (b *batchProcessor) isFiniteOnRows(idx []int, pulled []map[uint64]int) (boo
 	defer rec.Release()
 	var in engine.Inputs
 	var scratch engine.Scratch
-	err = errors.Join(b.m.Plan.Sparse(b.ws, &in, rec, b.state), b.m.Plan.FillDense(b.ws, &in, rec, b.state), b.m.Plan.Labels(&in, rec))
+	err = errors.Join(b.m.Plan.Sparse(b.ws, &in, rec, b.state), b.m.Plan.Numeric(b.ws, &in, rec, b.state), b.m.Plan.Labels(&in, rec))
 	if err != nil {
 		return false, err
 	}

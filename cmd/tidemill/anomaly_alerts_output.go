@@ -11,25 +11,25 @@ import (
 )
 
 // showAlertReasons prints the commonest reasons of alerts.
-func showAlertReasons(w io.Writer, reasons []progress.AlertReasonCount) {
+func showAlertReasons(w io.Writer, reasons []progress.ReasonCount) {
 	if len(reasons) == 0 {
 		return
 	}
 	var lines [][]string
 	for _, r := range reasons {
-		lines = append(lines, []string{display.Count(r.Alerts), display.Clip(r.ColumnCause.String(), 80)})
+		lines = append(lines, []string{display.Count(r.Alerts), display.Clip(r.Cause.String(), 80)})
 	}
 	fmt.Fprintln(w)
 	display.Table(w, "ALERTS LARGEST-REASON", lines)
 }
 
 // showAlerts prints a job's rate of alerts and their commonest reasons, as rows of its status.
-func showAlerts(row func(name, format string, args ...any), a *progress.AlertSummary) {
+func showAlerts(row func(name, format string, args ...any), a *progress.Alerts) {
 	const shown = 3
 	row("alerts", "%s", a)
 	var reasons []string
 	for _, r := range a.Reasons[:min(len(a.Reasons), shown)] {
-		reasons = append(reasons, fmt.Sprintf("%s (%d)", r.ColumnCause, r.Alerts))
+		reasons = append(reasons, fmt.Sprintf("%s (%d)", r.Cause, r.Alerts))
 	}
 	if reasons != nil {
 		row("reasons", "%s", strings.Join(reasons, "; "))

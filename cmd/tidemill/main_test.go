@@ -31,6 +31,9 @@ func TestHelp(t *testing.T) {
 		all = append(append(all, c), c.Commands()...)
 	}
 	for _, c := range all {
+		if c.Name() == "sql" { // a subject of help, which the script help tests
+			continue
+		}
 		if c.Short == "" || c.Args == nil {
 			t.Errorf("%s lacks help or a check of its arguments", c.CommandPath())
 		}

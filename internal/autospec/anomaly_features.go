@@ -235,7 +235,7 @@ func ChooseNumberSteps(s *tidemill.Spec, schema *arrow.Schema, log []arrow.Recor
 func forEachTrainableBatch(plan *feature.Plan, memory *windowed.Plan, log []arrow.RecordBatch, f func(arrow.RecordBatch) error) (err error) {
 	var pages *windowed.Pages
 	if memory != nil {
-		pages = memory.PagesWithLimit(maxPages)
+		pages = memory.PagesUpTo(maxPages)
 	}
 	var next int64
 	for _, rows := range log {

@@ -50,7 +50,7 @@ func ContenderFromJob(name, file string, text []byte) (*Contender, error) {
 	}
 	c.draft, c.Stream = draft, &draft.Stream
 	if joined != nil {
-		input, err := joined.InputSettings()
+		input, err := joined.Input()
 		if err != nil {
 			return nil, err
 		}

@@ -93,7 +93,7 @@ func newContenderRun(ctx context.Context, r *backtestRun, e *preparedContender, 
 	}
 	schema := r.schema
 	if p.windows != nil {
-		schema, p.pages = p.windows.Schema(), p.windows.NewPages()
+		schema, p.pages = p.windows.Schema(), p.windows.Pages()
 	}
 	if e.file != nil {
 		p.fixed, err = predict.Load(e.file)
@@ -173,7 +173,7 @@ func (p *contenderRun) enqueueChunk(c *chunk) (err error) {
 		rows, ranks = feature.DropRows(rows, bad), slices.DeleteFunc(ranks, func(rank int64) bool { return rank < 0 })
 	}
 	if p.windows != nil { // As in a worker, unlabelled rows count in the windows, and rows that fail the job's condition do not.
-		drop(p.windows.RowsExcludedByCondition(rows))
+		drop(p.windows.Excluded(rows))
 		drop(p.windows.Check(rows))
 		if rows, err = p.windows.Batch(p.pages, rows); err != nil {
 			return err

@@ -146,7 +146,7 @@ func (j *judge) compareWithPrevious(e *gate.Offer, v, predecessor *frozenVersion
 
 // reportLosses passes the labels and losses of the rows [first, next) to the gate. The argument live is false for rows of the
 // backlog. The argument losses holds the losses of the newest accepted model, and updated is true if that model
-// includes live updates. If losses is nil, count computes them with the newest accepted version.
+// includes live updates. If losses is nil, reportLosses computes them with the newest accepted version.
 func (j *judge) reportLosses(first, next int64, live bool, losses []float32, updated bool) error {
 	q := j.q
 	prior := j.constant.Losses(q.sliceRows(q.labels, first, next), q.sliceRows(q.weights, first, next), 0)

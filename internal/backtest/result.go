@@ -29,7 +29,7 @@ type Result struct {
 	// BySeries is set if the last known label is that of the row's own series.
 	BySeries bool `json:"by_series,omitempty"`
 	// Tracks holds the newest forecasts of the first contender that has series, for Page.
-	Tracks []evalmetrics.ForecastTrack `json:"-"`
+	Tracks []evalmetrics.Track `json:"-"`
 }
 
 // Values of Result.Metric.
@@ -72,7 +72,7 @@ type Loss struct {
 	// contender, and with seasonal naive if there is one, in this order.
 	Differences []LossDifference `json:"differences"`
 	// Quantiles measures the intervals that clients would have got. It is nil if the contender has none.
-	Quantiles *evalmetrics.QuantileMetrics `json:"quantiles,omitempty"`
+	Quantiles *evalmetrics.Quantiles `json:"quantiles,omitempty"`
 }
 
 // A LossDifference is a contender's loss minus that of another predictor on the same rows. Below 0 the contender is better.
@@ -202,7 +202,7 @@ func (p *contenderRun) caveats() (notes []string) {
 	if !p.usesJobLabelDelay() {
 		notes = append(notes, fmt.Sprintf("the job has a label.delay of %s, and is replayed with a delay of %s", s.Label.Delay, delay))
 	}
-	if p.windows.HasNonLabelAggregates() && !delay.IsZero() && !delay.Forever && !p.follows {
+	if p.windows.ReadsEvents() && !delay.IsZero() && !delay.Forever && !p.follows {
 		notes = append(notes, "its windowed aggregates count each row at once, before its label arrives; in a cluster this needs stream.follow or a label join")
 	}
 	if c := &p.pace; p.updates && !c.fixed && !c.exact && c.labels > 2*c.updates*max(1, c.least) {

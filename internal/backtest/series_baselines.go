@@ -126,7 +126,7 @@ const trackShare = 0.8
 
 // addToTrack adds row i of a chunk to the track of its series.
 func (b *seriesBaselines) addToTrack(c *chunk, i int, actual float64, a *rowLosses) {
-	p := evalmetrics.ForecastTrackPoint{Time: b.times[i], Actual: actual, Forecast: a.forecast, Low: math.NaN()}
+	p := evalmetrics.TrackPoint{Time: b.times[i], Actual: actual, Forecast: a.forecast, Low: math.NaN()}
 	if a.quantiles != nil {
 		p.Low, p.High = a.quantiles[1], a.quantiles[2]
 	}

@@ -205,7 +205,7 @@ func NewestAsOf(ctx context.Context, b *blob.Bucket, at time.Time) (*Cut, error)
 }
 
 // nextNumberAndBase returns the number of the next backup, and the previous backup with which it may share files. That is the newest
-// intact backup, minus any files that are missing from b or have the wrong size. If there is no intact backup, base
+// intact backup, minus any files that are missing from b or have the wrong size. If there is no intact backup, nextNumberAndBase
 // returns an empty Cut.
 func nextNumberAndBase(ctx context.Context, b *blob.Bucket) (next int64, was *Cut, err error) {
 	numbers, err := manifestChain(b).List(ctx, 0)

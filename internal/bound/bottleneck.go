@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Kinds of wire.Bottleneck. The first three follow from the job and the cluster. The others are measured.
+// Kinds of wire.Bound. The first three follow from the job and the cluster. The others are measured.
 const (
 	OneNode = "one_node" // architecture auto stays on one node
 	Lanes   = "lanes"    // some workers have no lane or partition
@@ -27,13 +27,13 @@ const keepsUpRounds = 4
 
 // RateLimitsOf returns the bounds of a running job. trained has the offset of each lane or partition, and behind the untrained
 // rows of each partition, or nil if they are unknown. live may be nil.
-func RateLimitsOf(a *tidemill.Assignment, live *wire.LiveJobStatus, trained tidemill.Cut, behind []int64) (all []wire.Bottleneck) {
+func RateLimitsOf(a *tidemill.Assignment, live *wire.JobLive, trained tidemill.Cut, behind []int64) (all []wire.Bound) {
 	if a.State != tidemill.JobRunning || live == nil {
 		return nil
 	}
 	add := func(kind, what string) {
 		if what != "" {
-			all = append(all, wire.Bottleneck{Kind: kind, What: what})
+			all = append(all, wire.Bound{Kind: kind, What: what})
 		}
 	}
 	lags := tidemill.Cut(behind).Rows() > keepsUpRounds*order.MaxRoundRows(&a.Spec.Train)
@@ -112,8 +112,8 @@ func describeSmallRounds(a *tidemill.Assignment, trained tidemill.Cut) string {
 
 // bottleneck names the part of the cluster that takes the most time, for a job that is behind its topic. It goes by the
 // worker that computes the most, because the others also wait for that one.
-func bottleneck(a *tidemill.Assignment, live *wire.LiveJobStatus) (kind, what string) {
-	var busiest wire.WorkerTimes
+func bottleneck(a *tidemill.Assignment, live *wire.JobLive) (kind, what string) {
+	var busiest wire.Spent
 	for _, s := range live.Spent {
 		if percentOfTotal(s, s.Computing) > percentOfTotal(busiest, busiest.Computing) || totalTime(busiest) == 0 {
 			busiest = s
@@ -131,7 +131,7 @@ func bottleneck(a *tidemill.Assignment, live *wire.LiveJobStatus) (kind, what st
 	return Workers, fmt.Sprintf("the workers: the busiest computes %d %% of the time. %s", percentOfTotal(busiest, busiest.Computing), adviseMoreWorkers(a, live))
 }
 
-func adviseMoreServers(a *tidemill.Assignment, live *wire.LiveJobStatus) string {
+func adviseMoreServers(a *tidemill.Assignment, live *wire.JobLive) string {
 	switch n := a.Spec.Train.PS; {
 	case live.OneNode:
 		return "Run the roles worker and ps in one process, on a faster machine"
@@ -141,7 +141,7 @@ func adviseMoreServers(a *tidemill.Assignment, live *wire.LiveJobStatus) string 
 	return "Raise train.batch, or add nodes with the role ps"
 }
 
-func adviseMoreWorkers(a *tidemill.Assignment, live *wire.LiveJobStatus) string {
+func adviseMoreWorkers(a *tidemill.Assignment, live *wire.JobLive) string {
 	switch n := countActiveWorkers(a); {
 	case live.OneNode:
 		return "Use a faster machine"
@@ -152,8 +152,8 @@ func adviseMoreWorkers(a *tidemill.Assignment, live *wire.LiveJobStatus) string 
 	}
 }
 
-func totalTime(s wire.WorkerTimes) time.Duration { return s.Computing + s.OnServers + s.OnRows }
+func totalTime(s wire.Spent) time.Duration { return s.Computing + s.OnServers + s.OnRows }
 
-func percentOfTotal(s wire.WorkerTimes, part time.Duration) int {
+func percentOfTotal(s wire.Spent, part time.Duration) int {
 	return int(100 * part / max(1, totalTime(s)))
 }

@@ -37,7 +37,7 @@ func newROCAndPRFigures() (roc, pr *Figure) {
 }
 
 // addROCAndPRCurve adds one line to both charts, and its points to their tables. cells are appended to each table row.
-func addROCAndPRCurve(roc, pr *Figure, c evalmetrics.ThresholdCurve, name, class string, cells ...string) {
+func addROCAndPRCurve(roc, pr *Figure, c evalmetrics.Curve, name, class string, cells ...string) {
 	recall, precision := Line{Name: name, Class: class, X: []float64{0}, Y: []float64{0}}, Line{Name: name, Class: class}
 	for _, p := range c {
 		recall.X, recall.Y = append(recall.X, p.FalsePositiveRate), append(recall.Y, p.Recall)
@@ -94,16 +94,16 @@ func positiveRateCaption(l quality.Label) string {
 }
 
 // toProgressBins converts an evaluation's calibration bins to the bin type of progressive validation.
-func toProgressBins(bins []evalmetrics.CalibrationBin) (out []progress.CalibrationBin) {
+func toProgressBins(bins []evalmetrics.Bin) (out []progress.Bin) {
 	for _, b := range bins {
-		out = append(out, progress.CalibrationBin{From: b.From, To: b.To, Rows: float64(b.Rows), Mean: b.Mean, True: b.True})
+		out = append(out, progress.Bin{From: b.From, To: b.To, Rows: float64(b.Rows), Mean: b.Mean, True: b.True})
 	}
 	return out
 }
 
 // calibrationFigure returns a chart of the observed rate against the predicted probability. The argument caption becomes the
 // first sentence of the chart's caption.
-func calibrationFigure(bins []progress.CalibrationBin, caption string) *Figure {
+func calibrationFigure(bins []progress.Bin, caption string) *Figure {
 	if len(bins) == 0 {
 		return nil
 	}

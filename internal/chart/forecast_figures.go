@@ -11,7 +11,7 @@ import (
 
 // ForecastFigures returns a chart of actual and forecast values for each series. A page shows one of them at a time. share is
 // the share of the labels that the intervals are meant to hold, or 0 if there are none.
-func ForecastFigures(label string, tracks []evalmetrics.ForecastTrack, share float64) (figures []Figure) {
+func ForecastFigures(label string, tracks []evalmetrics.Track, share float64) (figures []Figure) {
 	for i := range tracks {
 		f := forecastFigure(label, &tracks[i], share)
 		f.ID = fmt.Sprintf("forecast-%d", i)
@@ -28,7 +28,7 @@ func ForecastFigures(label string, tracks []evalmetrics.ForecastTrack, share flo
 
 const dayMillis = 24 * 3600 * 1000
 
-func forecastFigure(label string, track *evalmetrics.ForecastTrack, share float64) Figure {
+func forecastFigure(label string, track *evalmetrics.Track, share float64) Figure {
 	f := Figure{Title: "Forecast of " + label, Says: "Each row was forecast from the labels that were at least the label delay old.", Wide: true}
 	if track.Name != "" {
 		f.Title += " for " + track.Name
@@ -67,7 +67,7 @@ func forecastFigure(label string, track *evalmetrics.ForecastTrack, share float6
 
 // CoverageTableRows returns a row for each interval and each quantile: its name, the share of the labels that it should hold,
 // the share that it held, and an interval's mean width.
-func CoverageTableRows(q *evalmetrics.QuantileMetrics) (rows [][]string) {
+func CoverageTableRows(q *evalmetrics.Quantiles) (rows [][]string) {
 	for _, in := range q.Intervals {
 		rows = append(rows, []string{formatPercent(in.Share) + " interval", formatPercent(in.Share), formatPercent(in.Coverage), Number(in.Width)})
 	}
@@ -78,7 +78,7 @@ func CoverageTableRows(q *evalmetrics.QuantileMetrics) (rows [][]string) {
 }
 
 // intervalCoverage lists how many labels the prediction intervals held. It returns nil if the model has no quantiles.
-func intervalCoverage(q *evalmetrics.QuantileMetrics) *Figure {
+func intervalCoverage(q *evalmetrics.Quantiles) *Figure {
 	if q == nil {
 		return nil
 	}

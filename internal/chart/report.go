@@ -31,10 +31,10 @@ type Evaluation struct {
 	Of      string // name of the file or topic with the rows
 	Version int64  // number of the evaluated version; 0 for the constant baseline
 	evalmetrics.Result
-	LowThresholds []evalmetrics.ThresholdMetrics
-	Curve         evalmetrics.ThresholdCurve
-	Diagnostics   evalmetrics.ChartData
-	Choices       []evalmetrics.ThresholdChoice
+	LowThresholds []evalmetrics.Threshold
+	Curve         evalmetrics.Curve
+	Diagnostics   evalmetrics.Diagnostics
+	Choices       []evalmetrics.Choice
 	By            string // the column by which Slices are grouped
 	Slices        []evalmetrics.GroupMetrics
 	Importance    *attribution.Importance
@@ -42,7 +42,7 @@ type Evaluation struct {
 
 	// Budgets and Reasons are set for a model without a label. Budgets is a table whose first row is its heading.
 	Budgets [][]string
-	Reasons []progress.AlertReasonCount
+	Reasons []progress.ReasonCount
 }
 
 //go:embed report.css

@@ -147,7 +147,7 @@ func (s *Scratch) indexIDs(look *Lookup, ids []uint64, index []int32) {
 	}
 }
 
-// insertIDs is the inner loop of add, and requires enough capacity. unique holds n ids on entry; place returns the new
+// insertIDs is the inner loop of add, and requires enough capacity. unique holds n ids on entry; insertIDs returns the new
 // count.
 //
 // The CPU cannot predict whether an id is new, so no branch depends on that. Each id is first appended to unique, and

@@ -6,14 +6,14 @@ import (
 	"slices"
 )
 
-// A ForecastTrack holds the newest forecasts of one series, for a chart.
-type ForecastTrack struct {
-	Name   string               `json:"name"` // the values of the series' key; empty if the job has one series
-	Points []ForecastTrackPoint `json:"points"`
+// A Track holds the newest forecasts of one series, for a chart.
+type Track struct {
+	Name   string       `json:"name"` // the values of the series' key; empty if the job has one series
+	Points []TrackPoint `json:"points"`
 }
 
-// A ForecastTrackPoint is one row of a ForecastTrack.
-type ForecastTrackPoint struct {
+// A TrackPoint is one row of a Track.
+type TrackPoint struct {
 	Time     int64   `json:"time"` // local time, as Unix milliseconds of a clock in UTC
 	Actual   float64 `json:"actual"`
 	Forecast float64 `json:"forecast"`
@@ -22,20 +22,20 @@ type ForecastTrackPoint struct {
 	High float64 `json:"high"`
 }
 
-// MaxTracks is the number of series that get a ForecastTrack: the first that occur.
+// MaxTracks is the number of series that get a Track: the first that occur.
 const MaxTracks = 200
 
 // The tracks share trackPoints points, and each has at most mostPerTrack.
 const trackPoints, mostPerTrack = 12_000, 400
 
-// ForecastTracks collects a ForecastTrack for each series. The zero value is empty.
+// ForecastTracks collects a Track for each series. The zero value is empty.
 type ForecastTracks struct {
-	all   []ForecastTrack
+	all   []Track
 	index map[uint64]int
 }
 
 // Add adds a row of the series with the given key. name is called for a series' first row.
-func (t *ForecastTracks) Add(key uint64, name func() string, p ForecastTrackPoint) {
+func (t *ForecastTracks) Add(key uint64, name func() string, p TrackPoint) {
 	at, ok := t.index[key]
 	if !ok {
 		if len(t.all) == MaxTracks {
@@ -45,7 +45,7 @@ func (t *ForecastTracks) Add(key uint64, name func() string, p ForecastTrackPoin
 			t.index = map[uint64]int{}
 		}
 		at = len(t.all)
-		t.index[key], t.all = at, append(t.all, ForecastTrack{Name: name()})
+		t.index[key], t.all = at, append(t.all, Track{Name: name()})
 	}
 	if math.IsNaN(p.Low) {
 		p.Low, p.High = p.Forecast, p.Forecast
@@ -58,10 +58,10 @@ func (t *ForecastTracks) Add(key uint64, name func() string, p ForecastTrackPoin
 }
 
 // Result returns the tracks in the order of their first rows, each in time order.
-func (t *ForecastTracks) Result() []ForecastTrack {
+func (t *ForecastTracks) Result() []Track {
 	for i := range t.all {
 		points := t.all[i].Points
-		slices.SortStableFunc(points, func(a, b ForecastTrackPoint) int { return cmp.Compare(a.Time, b.Time) })
+		slices.SortStableFunc(points, func(a, b TrackPoint) int { return cmp.Compare(a.Time, b.Time) })
 		t.all[i].Points = points[max(0, len(points)-min(mostPerTrack, trackPoints/len(t.all))):]
 	}
 	return t.all

@@ -36,8 +36,8 @@ type BudgetAlerts struct {
 // alertCounter counts the alerts of a model without a label.
 type alertCounter struct {
 	budgets []BudgetAlerts
-	reasons map[anomaly.ColumnCause]int64 // of the alerts at the job's own budget
-	counted bool                          // whether the version has learned the rows that are being read from its topic
+	reasons map[anomaly.Cause]int64 // of the alerts at the job's own budget
+	counted bool                    // whether the version has learned the rows that are being read from its topic
 }
 
 // usualWords are the texts by which a label says that a row is no anomaly.
@@ -57,7 +57,7 @@ func (e *Evaluator) beginAnomalyEvaluation() error {
 	for _, b := range slices.Compact(budgets) {
 		e.alerts.budgets = append(e.alerts.budgets, BudgetAlerts{Budget: b})
 	}
-	e.alerts.reasons = map[anomaly.ColumnCause]int64{}
+	e.alerts.reasons = map[anomaly.Cause]int64{}
 	return nil
 }
 
@@ -112,7 +112,7 @@ func (e *Evaluator) scoreAndRecordAlerts(ctx context.Context, batch arrow.Record
 		}
 		var reasons []anomaly.Reason
 		if anomaly.IsAlert(e.Spec, tails.Value(i)) && json.Unmarshal([]byte(whys.Value(i)), &reasons) == nil && len(reasons) > 0 {
-			a.reasons[reasons[0].ColumnCause]++
+			a.reasons[reasons[0].Cause]++
 		}
 	}
 	return scores, nil

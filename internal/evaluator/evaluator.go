@@ -28,7 +28,7 @@ type Options struct {
 	Label      string // name of the label column; "" means the job's label column
 	By         string // column whose values group the rows; "" means no grouping
 	Bins       int    // number of bins for a By column of numbers or times; see evalmetrics.Grouping.MetricsByGroup
-	Goals      []evalmetrics.MetricGoal
+	Goals      []evalmetrics.Goal
 	Importance bool
 	Quantiles  []float64 // levels of the quantiles to measure; nil means evalmetrics.DefaultQuantileLevels, if the model has quantiles
 	All        bool      // if set, rows of the job's topic that the version was trained on are counted too
@@ -43,14 +43,14 @@ type Evaluation struct {
 	evalmetrics.Result
 	// LowThresholds extends Result.Thresholds to thresholds below 0.1. Curve is reduced to about curvePoints points,
 	// but the thresholds in Choices are computed on the full curve.
-	LowThresholds []evalmetrics.ThresholdMetrics `json:"low_thresholds,omitempty"`
-	Curve         evalmetrics.ThresholdCurve     `json:"curve,omitempty"`
-	Choices       []evalmetrics.ThresholdChoice  `json:"chosen_thresholds,omitempty"`
-	Diagnostics   evalmetrics.ChartData          `json:"-"` // data for the charts of multiclass and regression models
+	LowThresholds []evalmetrics.Threshold `json:"low_thresholds,omitempty"`
+	Curve         evalmetrics.Curve       `json:"curve,omitempty"`
+	Choices       []evalmetrics.Choice    `json:"chosen_thresholds,omitempty"`
+	Diagnostics   evalmetrics.Diagnostics `json:"-"` // data for the charts of multiclass and regression models
 
 	// Budgets and Reasons are set for a model without a label. Reasons counts the alerts at the job's own budget.
-	Budgets []BudgetAlerts              `json:"budgets,omitempty"`
-	Reasons []progress.AlertReasonCount `json:"reasons,omitempty"`
+	Budgets []BudgetAlerts         `json:"budgets,omitempty"`
+	Reasons []progress.ReasonCount `json:"reasons,omitempty"`
 
 	// Unlabelled counts the rows with a missing or unknown label. Like the skipped and the refused rows, they are not
 	// in Result.
@@ -112,13 +112,13 @@ type Evaluator struct {
 	lenient   bool // if set, rows that the model refuses are skipped, just as the job skips bad rows
 	truth     *feature.LabelReader
 	sheet     *evalmetrics.PredictionSet
-	computed  *expr.ColumnEvaluator
+	computed  *expr.Maker
 	grouping  evalmetrics.Grouping
 	byTime    bool
 	items     []rankedItemCandidate
 	inputs    []string
 	sample    *attribution.Sample
-	clock     *feature.EventTimeReader // reads event times; set only if rows may be from the version's training period
+	clock     *feature.Clock // reads event times; set only if rows may be from the version's training period
 	forecasts forecastCollector
 	alerts    alertCounter
 	old       int64 // number of rows from the period that the version was trained on
@@ -254,7 +254,7 @@ func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
 		return tidemill.Invalid("the rows have no column %q, which the model predicts", "name the label's column with --label", s.Label.Column)
 	}
 	if e.By != "" && !schema.HasField(e.By) {
-		e.computed = computed.NewEvaluator()
+		e.computed = computed.NewMaker()
 		if !all.HasField(e.By) {
 			return tidemill.Invalid("the rows have no column %q for --by", columnNameHint(e.By, all), e.By)
 		}
@@ -393,7 +393,7 @@ func (e *Evaluator) recordGroupValues(batch arrow.RecordBatch) (err error) {
 	if e.computed == nil {
 		column = batch.Column(batch.Schema().FieldIndices(e.By)[0])
 	} else {
-		if column, err = e.computed.EvalColumn(batch, e.By); err != nil {
+		if column, err = e.computed.One(batch, e.By); err != nil {
 			return err
 		}
 		defer column.Release()
@@ -451,9 +451,9 @@ func (e *Evaluator) finish(ctx context.Context) (_ *Evaluation, err error) {
 	out.Quantiles, out.Diagnostics = e.forecasts.sheet.Result(), e.sheet.ChartData()
 	out.Diagnostics.Tracks, out.Diagnostics.TrackShare = e.forecasts.tracks.Result(), e.forecasts.share
 	curve := e.sheet.Curve()
-	out.LowThresholds, out.Curve = curve.AtLowThresholds(), curve.Downsample(curvePoints)
+	out.LowThresholds, out.Curve = curve.Low(), curve.Thin(curvePoints)
 	for _, g := range e.Goals {
-		out.Choices = append(out.Choices, curve.BestThreshold(g))
+		out.Choices = append(out.Choices, curve.Choose(g))
 	}
 	if len(e.Goals) > 0 && curve == nil {
 		e.addNote("no threshold can be chosen, because all rows have the same label")

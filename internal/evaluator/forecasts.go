@@ -88,7 +88,7 @@ func (e *Evaluator) predict(ctx context.Context, batch arrow.RecordBatch, labels
 			f.sheet.Add(y, weights[i], quantiles)
 		}
 		if i < len(times) {
-			p := evalmetrics.ForecastTrackPoint{Time: times[i], Actual: y, Forecast: float64(got[i]) + e.Spec.Label.Offset, Low: math.NaN()}
+			p := evalmetrics.TrackPoint{Time: times[i], Actual: y, Forecast: float64(got[i]) + e.Spec.Label.Offset, Low: math.NaN()}
 			if f.low >= 0 {
 				p.Low, p.High = quantiles[f.low], quantiles[f.high]
 			}

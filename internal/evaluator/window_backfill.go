@@ -89,12 +89,12 @@ func (h *windowBackfill) excludeTableRow(batch arrow.RecordBatch, i int, ms int6
 // table's first row.
 func (h *windowBackfill) aggregatesBefore(ctx context.Context, begin int64) (*windowed.Pages, error) {
 	r, l := h.r, h.log
-	pages := h.plan.NewPages()
+	pages := h.plan.Pages()
 	if l == nil {
 		return pages, nil
 	}
 	// A window can reach back by its length plus one time bucket, and a bucket is no longer than the window.
-	since := begin - (2*h.plan.MaxLookback() + r.Spec.Time.MaxOutOfOrder).Milliseconds()
+	since := begin - (2*h.plan.Longest() + r.Spec.Time.MaxOutOfOrder).Milliseconds()
 	start, err := h.cutBefore(ctx, since-2*l.PipeLookback().Milliseconds())
 	if err != nil {
 		return nil, err
@@ -104,7 +104,7 @@ func (h *windowBackfill) aggregatesBefore(ctx context.Context, begin int64) (*wi
 		if err != nil {
 			return nil, err
 		}
-		if oldest > begin-h.plan.MaxLookback().Milliseconds() { // a snapshot may hold the rows that the topic has dropped
+		if oldest > begin-h.plan.Longest().Milliseconds() { // a snapshot may hold the rows that the topic has dropped
 			f, err := r.restoreWindowFollower(ctx, l, h.plan, until, 0)
 			if err != nil {
 				return nil, err
@@ -113,9 +113,9 @@ func (h *windowBackfill) aggregatesBefore(ctx context.Context, begin int64) (*wi
 		}
 	}
 	return pages, r.scan(ctx, l, start, l.Info.Next, func(batch arrow.RecordBatch) error {
-		return visitWithoutRows(batch, h.plan.ExcludedOrBadRows(batch), func(batch arrow.RecordBatch) error {
+		return visitWithoutRows(batch, h.plan.Ignored(batch), func(batch arrow.RecordBatch) error {
 			var bad []feature.BadRow
-			for i, ms := range h.plan.EventTimesMillis(nil, batch) {
+			for i, ms := range h.plan.Times(nil, batch) {
 				if ms < since || ms > begin {
 					bad = append(bad, feature.BadRow{Row: i})
 				} else if id := h.rowFingerprint(batch, i, ms); h.inTable[id] > 0 {
@@ -123,7 +123,7 @@ func (h *windowBackfill) aggregatesBefore(ctx context.Context, begin int64) (*wi
 					bad = append(bad, feature.BadRow{Row: i})
 				}
 			}
-			return visitWithoutRows(batch, bad, func(batch arrow.RecordBatch) error { return h.plan.AddRows(pages, batch) })
+			return visitWithoutRows(batch, bad, func(batch arrow.RecordBatch) error { return h.plan.Note(pages, batch) })
 		})
 	})
 }

@@ -323,15 +323,15 @@ func TestColumns(t *testing.T) {
 		t.Fatal(err)
 	}
 	rec := batch([]row{{"x": 1.0, "i": int64(1), "b": true}, {"x": 2.0, "i": int64(2)}, {"x": 3.0, "i": int64(3), "b": false}})
-	m := c.NewEvaluator()
-	if out, err := m.ExcludedRows(rec); err != nil || !slices.Equal(out, []int{1, 2}) {
+	m := c.NewMaker()
+	if out, err := m.Excluded(rec); err != nil || !slices.Equal(out, []int{1, 2}) {
 		t.Errorf("excluded: %v %v", out, err)
 	}
-	view, err := m.WithComputedColumns(rec)
+	view, err := m.View(rec)
 	if err != nil {
 		t.Fatal(err)
 	}
-	columns, _, err := m.EvalAll(rec)
+	columns, _, err := m.Made(rec)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -340,10 +340,10 @@ func TestColumns(t *testing.T) {
 			t.Errorf("%s", text)
 		}
 	}
-	if again, _ := m.WithComputedColumns(rec); again != view {
+	if again, _ := m.View(rec); again != view {
 		t.Error("the same rows were computed twice")
 	}
-	if reads, made := c.SourceColumns("n"); !made || !slices.Equal(reads, []string{"x", "i"}) {
+	if reads, made := c.Reads("n"); !made || !slices.Equal(reads, []string{"x", "i"}) {
 		t.Errorf("n is made of %v", reads)
 	}
 	for _, bad := range []struct {

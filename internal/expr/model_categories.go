@@ -17,7 +17,7 @@ import (
 // withUnit matches a number with an optional currency before it and a unit after it.
 var withUnit = regexp.MustCompile(`^\p{Sc}? ?([-+]?(?:\d{1,3}(?:,\d{3})+|\d+)(?:\.\d+)?) ?[%°\p{Sc}\pL]*$`)
 
-// trimCategory trims the spaces around a category. If it is a number, numeral also removes its unit and thousands
+// trimCategory trims the spaces around a category. If it is a number, trimCategory also removes its unit and thousands
 // separators.
 func trimCategory(category string) string {
 	category = strings.TrimSpace(category)

@@ -82,7 +82,7 @@ func (f *modelFiles) matchInputs(s *tidemill.Spec, sample arrow.RecordBatch, fil
 }
 
 // describeInput adds the description of a model input to f.joins. The last argument is the function that reads the input's
-// values. describe returns it wrapped, so that it also counts the values that match no category.
+// values. describeInput returns it wrapped, so that it also counts the values that match no category.
 func (f *modelFiles) describeInput(in *trained.Input, v typedRegister, take func(*Evaluator, *trained.Values)) func(*Evaluator, *trained.Values) {
 	at, known := len(*f.joins), slices.Concat(in.Categories, in.Encoded)
 	*f.joins = append(*f.joins, Join{Input: in.Name, Column: v.n.Name, Categorical: len(known) > 0})

@@ -40,11 +40,11 @@ func (c *specChecker) checkExpressions() {
 // isComputedFromLabel reports whether column is computed from the label column. It returns false if the label is itself a
 // computed column.
 func (c *specChecker) isComputedFromLabel(column string) bool {
-	reads, made := c.computed.SourceColumns(column)
+	reads, made := c.computed.Reads(column)
 	if !made {
 		return false
 	}
-	_, too := c.computed.SourceColumns(c.s.Label.Column)
+	_, too := c.computed.Reads(c.s.Label.Column)
 	return !too && slices.Contains(reads, c.s.Label.Column)
 }
 
@@ -54,8 +54,8 @@ func (w *Workspace) appendExcludedRows(bad []BadRow, rows arrow.RecordBatch) []B
 }
 
 // AppendExcludedRows appends to bad the rows that do not satisfy the condition of m.
-func AppendExcludedRows(m *expr.ColumnEvaluator, bad []BadRow, rows arrow.RecordBatch) []BadRow {
-	out, err := m.ExcludedRows(rows)
+func AppendExcludedRows(m *expr.Maker, bad []BadRow, rows arrow.RecordBatch) []BadRow {
+	out, err := m.Excluded(rows)
 	if err != nil {
 		return bad // the error is ignored here, because Plan.Labels reports it
 	}
@@ -81,7 +81,7 @@ func Expressions(s *tidemill.Spec) map[string]string {
 
 // sourceColumns returns the topic's columns from which the plan column c is derived.
 func (p *Plan) sourceColumns(c *planColumn) []Column {
-	names, made := p.computed.SourceColumns(c.Name)
+	names, made := p.computed.Reads(c.Name)
 	if !made {
 		return []Column{c.Column}
 	}
@@ -92,26 +92,26 @@ func (p *Plan) sourceColumns(c *planColumn) []Column {
 	return out
 }
 
-// SourceColumns returns the topic's columns from which the named column is computed. For a column that is not computed, it
+// Sources returns the topic's columns from which the named column is computed. For a column that is not computed, it
 // returns that column.
-func (p *Plan) SourceColumns(name string) []string {
-	if names, made := p.computed.SourceColumns(name); made {
+func (p *Plan) Sources(name string) []string {
+	if names, made := p.computed.Reads(name); made {
 		return names
 	}
 	return []string{name}
 }
 
-// TrainingColumns returns the columns that training reads, directly or through the job's expressions. A name may occur twice.
-func (p *Plan) TrainingColumns() []string {
+// Reads returns the columns that training reads, directly or through the job's expressions. A name may occur twice.
+func (p *Plan) Reads() []string {
 	names := p.computed.Inputs()
 	for i := range p.columns {
-		names = append(names, p.SourceColumns(p.columns[i].Name)...)
+		names = append(names, p.Sources(p.columns[i].Name)...)
 	}
 	return names
 }
 
-// ComputedColumns returns the computed columns that a prediction reads, in the job's order.
-func (p *Plan) ComputedColumns() []Column {
+// Computed returns the computed columns that a prediction reads, in the job's order.
+func (p *Plan) Computed() []Column {
 	var out []Column
 	for _, name := range p.computed.Names() {
 		if at, ok := p.used[name]; ok && p.columns[at].feature {
@@ -121,11 +121,11 @@ func (p *Plan) ComputedColumns() []Column {
 	return out
 }
 
-// ComputeColumn evaluates the named computed column for rows. The caller releases the result.
-func (p *Plan) ComputeColumn(rows arrow.RecordBatch, name string) (arrow.Array, error) {
+// Compute evaluates the named computed column for rows. The caller releases the result.
+func (p *Plan) Compute(rows arrow.RecordBatch, name string) (arrow.Array, error) {
 	w := p.borrowWorkspace()
 	defer p.pool.Put(w)
-	return w.maker.EvalColumn(rows, name)
+	return w.maker.One(rows, name)
 }
 
 // joinProblems joins problems into one error, prefixing each with its path in the spec.
@@ -144,19 +144,19 @@ func joinProblems(problems []Problem) error {
 // Rows evaluates a job's computed columns without a Plan. Feature inference uses it before a Plan can exist.
 type Rows struct {
 	computed *expr.Columns
-	maker    *expr.ColumnEvaluator
+	maker    *expr.Maker
 }
 
 // NewRows returns Rows for the columns of s that can be computed.
 func NewRows(s *tidemill.Spec, schema *arrow.Schema) *Rows {
 	made := expr.CompileValid(s, schema)
-	return &Rows{made, made.NewEvaluator()}
+	return &Rows{made, made.NewMaker()}
 }
 
 // FilterAndCompute returns the rows that satisfy the job's condition, with the computed columns added. The caller releases the
 // result, and still owns rows.
 func (r *Rows) FilterAndCompute(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
-	out, err := r.maker.ExcludedRows(rows)
+	out, err := r.maker.Excluded(rows)
 	if err != nil {
 		return nil, err
 	}
@@ -166,23 +166,23 @@ func (r *Rows) FilterAndCompute(rows arrow.RecordBatch) (arrow.RecordBatch, erro
 	}
 	kept := DropRows(rows, bad)
 	defer kept.Release()
-	columns, _, err := r.maker.EvalAll(kept)
+	columns, _, err := r.maker.Made(kept)
 	if err != nil {
 		return nil, err
 	}
 	return r.computed.Join(kept, columns), nil
 }
 
-// ExcludedRows returns the rows that do not satisfy the job's condition, in ascending order. Check returns them too.
-func (p *Plan) ExcludedRows(rows arrow.RecordBatch) []BadRow {
+// Excluded returns the rows that do not satisfy the job's condition, in ascending order. Check returns them too.
+func (p *Plan) Excluded(rows arrow.RecordBatch) []BadRow {
 	w := p.borrowWorkspace()
 	defer p.pool.Put(w)
 	return w.appendExcludedRows(nil, rows)
 }
 
-// CountNonNumericResults counts, per computed column, the values in rows that are missing because the result was not a number or
+// NotNumbers counts, per computed column, the values in rows that are missing because the result was not a number or
 // the input could not be parsed. It ignores rows that do not satisfy the job's condition.
-func (p *Plan) CountNonNumericResults(rows arrow.RecordBatch) map[string]int {
+func (p *Plan) NotNumbers(rows arrow.RecordBatch) map[string]int {
 	if len(p.computed.Names()) == 0 {
 		return nil
 	}
@@ -190,7 +190,7 @@ func (p *Plan) CountNonNumericResults(rows arrow.RecordBatch) map[string]int {
 	defer p.pool.Put(w)
 	kept := DropRows(rows, w.appendExcludedRows(nil, rows))
 	defer kept.Release()
-	columns, none, err := w.maker.EvalAll(kept)
+	columns, none, err := w.maker.Made(kept)
 	if err != nil {
 		return nil // the error is ignored here, because training on these rows reports it
 	}

@@ -56,7 +56,7 @@ func SetDefaults(f *tidemill.FeatureSpec) {
 }
 
 // SetTypeDefaults fills in the defaults that depend on column types. If the spec's rules edition is tidemill.RulesStart or
-// later, numeric features are standardized unless they set Raw. Complete does nothing if schema is nil.
+// later, numeric features are standardized unless they set Raw. SetTypeDefaults does nothing if schema is nil.
 func SetTypeDefaults(s *tidemill.Spec, schema *arrow.Schema) {
 	if !startsFromLabelStats(s) || schema == nil {
 		return

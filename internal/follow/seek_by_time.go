@@ -20,8 +20,8 @@ func (l *Log) BackfillStart(ctx context.Context, plan *windowed.Plan, p int, fir
 	if offset <= first {
 		return offset, nil
 	}
-	if !plan.NeedsEventTime() {
-		return max(first, offset-plan.LookbackRows()), nil
+	if !plan.Timed() {
+		return max(first, offset-plan.RowsBack()), nil
 	}
 	clock := l.EventTimeReader(plan)
 	now, known, err := l.MedianEventTimeAt(ctx, clock, p, max(first, offset-clockRows), offset)
@@ -30,8 +30,8 @@ func (l *Log) BackfillStart(ctx context.Context, plan *windowed.Plan, p int, fir
 	}
 	// Both future rows and the rows in their windows may be late, so the allowed lateness counts twice. A window can
 	// also extend up to one tile beyond its length.
-	least := now - 2*l.spec.Time.MaxOutOfOrder.Milliseconds() - (plan.MaxLookback()+l.PipeLookback()).Milliseconds()*5/4
-	for back := max(4*clockRows, plan.LookbackRows()); ; back *= 2 {
+	least := now - 2*l.spec.Time.MaxOutOfOrder.Milliseconds() - (plan.Longest()+l.PipeLookback()).Milliseconds()*5/4
+	for back := max(4*clockRows, plan.RowsBack()); ; back *= 2 {
 		from := max(first, offset-back)
 		if from == first {
 			return first, nil
@@ -68,7 +68,7 @@ func (l *Log) Seek(ctx context.Context, plan *windowed.Plan, ms int64) (tidemill
 }
 
 // MedianEventTimeAt returns the median event time of the first rows of partition p in [from, end). clock may be nil.
-func (l *Log) MedianEventTimeAt(ctx context.Context, clock *feature.EventTimeReader, p int, from, end int64) (ms int64, known bool, err error) {
+func (l *Log) MedianEventTimeAt(ctx context.Context, clock *feature.Clock, p int, from, end int64) (ms int64, known bool, err error) {
 	if clock == nil {
 		return 0, false, nil
 	}
@@ -95,7 +95,7 @@ type logPosition struct {
 
 // eventTimeAt returns the event time at a place, or feature.NoTime. It remembers the result, because each read fetches whole
 // messages, and all searches begin at the same places.
-func (l *Log) eventTimeAt(ctx context.Context, clock *feature.EventTimeReader, at logPosition) (int64, error) {
+func (l *Log) eventTimeAt(ctx context.Context, clock *feature.Clock, at logPosition) (int64, error) {
 	if ms, ok := l.probes[at]; ok {
 		return ms, nil
 	}

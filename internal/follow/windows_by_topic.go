@@ -20,7 +20,7 @@ type Part struct {
 // SplitPlanByTopic splits the plan of a job by topic. The topic of events has no labels, so windows over the label always read
 // the job's own topic. If there are two parts, that one is the second.
 func SplitPlanByTopic(s *tidemill.Spec, plan *windowed.Plan) ([]Part, error) {
-	if !HasSeparateEventTopic(s) || plan.LabelWindowInputColumns() == nil {
+	if !HasSeparateEventTopic(s) || plan.LabelColumns() == nil {
 		return []Part{{plan, !HasSeparateEventTopic(s), s}}, nil
 	}
 	overLabel, others, err := plan.Split()

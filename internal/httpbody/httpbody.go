@@ -40,12 +40,12 @@ func (TooLargeError) Unwrap() error { return tidemill.ErrInvalid }
 // An MemoryAccount tracks one request's use of the memory that all requests share. The first rpc.SmallBody bytes are not
 // charged, so that large requests cannot block small ones.
 type MemoryAccount struct {
-	all     *rpc.RequestMemory
+	all     *rpc.Bodies
 	n, held int64
 }
 
 // NewMemoryAccount returns an empty account. The caller releases it.
-func NewMemoryAccount(all *rpc.RequestMemory) MemoryAccount { return MemoryAccount{all: all} }
+func NewMemoryAccount(all *rpc.Bodies) MemoryAccount { return MemoryAccount{all: all} }
 
 // Bytes returns the number of bytes counted so far.
 func (a *MemoryAccount) Bytes() int64 { return a.n }

@@ -37,22 +37,22 @@ func callLocalJudgeOrLeader[T any](ctx context.Context, n *Node, local func(cont
 	})
 }
 
-func (s qualityServiceProxy) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*quality.GateRecords, error) {
+func (s qualityServiceProxy) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*quality.Judged, error) {
 	return callLocalJudgeOrLeader(ctx, s.n,
-		func(ctx context.Context, j *judge.Judge) (*quality.GateRecords, error) {
+		func(ctx context.Context, j *judge.Judge) (*quality.Judged, error) {
 			return j.History(ctx, model, versionsAfter, changesAfter)
 		},
-		func(ctx context.Context, h quality.Service) (*quality.GateRecords, error) {
+		func(ctx context.Context, h quality.Service) (*quality.Judged, error) {
 			return h.Judged(ctx, model, versionsAfter, changesAfter)
 		})
 }
 
-func (s qualityServiceProxy) Matters(ctx context.Context, model string) (*quality.ColumnImportance, error) {
+func (s qualityServiceProxy) Matters(ctx context.Context, model string) (*quality.Matters, error) {
 	return callLocalJudgeOrLeader(ctx, s.n,
-		func(ctx context.Context, j *judge.Judge) (*quality.ColumnImportance, error) {
+		func(ctx context.Context, j *judge.Judge) (*quality.Matters, error) {
 			return j.Importance(ctx, model)
 		},
-		func(ctx context.Context, h quality.Service) (*quality.ColumnImportance, error) {
+		func(ctx context.Context, h quality.Service) (*quality.Matters, error) {
 			return h.Matters(ctx, model)
 		})
 }
@@ -69,16 +69,16 @@ func (s qualityServiceProxy) Rivals(ctx context.Context, model string) ([]wire.C
 		func(ctx context.Context, h quality.Service) ([]wire.Contender, error) { return h.Rivals(ctx, model) })
 }
 
-func (s qualityServiceProxy) Learned(ctx context.Context, job string) (progress.LearningCurve, error) {
-	return failOnOutage(ctx, s.n, func(ctx context.Context) (progress.LearningCurve, error) {
+func (s qualityServiceProxy) Learned(ctx context.Context, job string) (progress.Curve, error) {
+	return failOnOutage(ctx, s.n, func(ctx context.Context) (progress.Curve, error) {
 		own, conn, err := s.n.leaderJobService(ctx)
 		switch {
 		case err != nil:
-			return progress.LearningCurve{}, err
+			return progress.Curve{}, err
 		case own != nil:
 			return own.LearningCurve(ctx, job)
 		case rpc.IsForwarded(ctx):
-			return progress.LearningCurve{}, errLeaderChanged
+			return progress.Curve{}, errLeaderChanged
 		}
 		return quality.NewClient(conn, link.NewCommander(conn)).Learned(rpc.WithForwarded(ctx), job)
 	})

@@ -21,7 +21,7 @@ const storeWait = 2 * time.Second
 
 // publishRequestColumnCounts publishes the serving role's counts of input columns until ctx ends.
 func (n *Node) publishRequestColumnCounts(ctx context.Context, s *serving.Server) error {
-	s.ReportRequests(ctx, func(model string, r *skew.RequestStats) error {
+	s.ReportRequests(ctx, func(model string, r *skew.Requests) error {
 		ctx, cancel := context.WithTimeout(ctx, storeWait)
 		defer cancel()
 		err := skew.PublishReplicaReport(ctx, n.sessions, model, n.cfg.ID, r)

@@ -9,13 +9,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// EncodedOrder encodes the order of a merged log. Each entry names a partition, and how many of its offsets come next. An
+// Picks encodes the order of a merged log. Each entry names a partition, and how many of its offsets come next. An
 // entry is the varint 2·partition for one offset, or the varint 2·partition + 1 followed by the number of offsets.
 // Picks can be concatenated.
-type EncodedOrder []byte
+type Picks []byte
 
 // Append adds an entry of n offsets, n ≥ 1.
-func (p EncodedOrder) Append(partition int, n int64) EncodedOrder {
+func (p Picks) Append(partition int, n int64) Picks {
 	if n == 1 {
 		return binary.AppendUvarint(p, uint64(partition)<<1)
 	}
@@ -23,7 +23,7 @@ func (p EncodedOrder) Append(partition int, n int64) EncodedOrder {
 }
 
 // First returns the first entry and the entries after it. n is 0 if p is empty or malformed.
-func (p EncodedOrder) First() (partition int, n int64, rest EncodedOrder) {
+func (p Picks) First() (partition int, n int64, rest Picks) {
 	head, size := binary.Uvarint(p)
 	if size <= 0 || head > math.MaxInt32 {
 		return 0, 0, nil
@@ -40,7 +40,7 @@ func (p EncodedOrder) First() (partition int, n int64, rest EncodedOrder) {
 }
 
 // All yields the partition and the number of offsets of each entry.
-func (p EncodedOrder) All() iter.Seq2[int, int64] {
+func (p Picks) All() iter.Seq2[int, int64] {
 	return func(yield func(int, int64) bool) {
 		for partition, n, rest := p.First(); n > 0 && yield(partition, n); {
 			partition, n, rest = rest.First()
@@ -55,7 +55,7 @@ type Span struct {
 	// From holds the offset of each of the topic's partitions at the start of the span. It has an entry for every
 	// partition in Picks.
 	From  tidemill.Cut
-	Picks EncodedOrder
+	Picks Picks
 }
 
 // End returns the first position in the merged log after the span.
@@ -140,7 +140,7 @@ func DecodeSpan(b []byte) (Span, error) {
 type SpanQueue struct {
 	rank, rows int64
 	at         tidemill.Cut
-	picks      []EncodedOrder
+	picks      []Picks
 	taken      int64 // number of offsets of the first entry that were already handed out
 }
 
@@ -160,7 +160,7 @@ func (q *SpanQueue) Cut() tidemill.Cut { return q.at.Clone() }
 func (q *SpanQueue) Rows() int64 { return q.rows }
 
 // Add appends picks to the queue, without copying them. They may name only partitions that have an entry in q.Cut().
-func (q *SpanQueue) Add(picks EncodedOrder) {
+func (q *SpanQueue) Add(picks Picks) {
 	for _, n := range picks.All() {
 		q.rows += n
 	}

@@ -232,7 +232,7 @@ func (r *runner) decodeRequest(ctx context.Context, req *Request, d *decodedRequ
 	opts.Plain, opts.Empty, opts.Widen, opts.Key = true, true, true, r.cfg.KeyColumn
 	opts.InferRows = len(req.Body) + 1 // infer the schema from all rows, because any row may add a column
 	if r.topic != nil {
-		opts.AddTopicTypes(r.info.Schema)
+		opts.Continue(r.info.Schema)
 	}
 	rs, err := file.OpenRows(r.in.name, bytes.NewReader(req.Body), opts)
 	if err != nil {

@@ -76,7 +76,7 @@ func (r *runner) appendInput(ctx context.Context, i int) (err error) {
 		opts.Wait = inferenceWait
 	}
 	if r.topic != nil && opts.Schema == nil {
-		opts.AddTopicTypes(r.info.Schema)
+		opts.Continue(r.info.Schema)
 	}
 	if r.cfg.DeadLetter != nil {
 		opts.Bad = r.writeDeadLetter

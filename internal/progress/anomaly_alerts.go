@@ -28,7 +28,7 @@ func LabelKind(s *tidemill.Spec) string {
 }
 
 // AnomalyOutcome builds the Outcome of one example of a job without a label.
-func AnomalyOutcome(score, alert float32, f engine.AnomalyFinding) Outcome {
+func AnomalyOutcome(score, alert float32, f engine.Finding) Outcome {
 	return Outcome{Score: score, Loss: alert, Label: float32(f.Reason), Correct: !f.Uncounted}
 }
 
@@ -87,37 +87,37 @@ func (r *stateDecoder) alertLog(examples int64) (l alertLog) {
 	return l
 }
 
-// AlertSummary is the headline figure of a model without a label. Each row was scored just before the job counted it.
-type AlertSummary struct {
+// Alerts is the headline figure of a model without a label. Each row was scored just before the job counted it.
+type Alerts struct {
 	Alerts int64                `json:"alerts"` // number of alerts among the newest Rows rows
 	Rows   int64                `json:"rows"`
 	Budget tidemill.AlertBudget `json:"budget"`
 	// Reasons counts the newest alerts, at most 256, by their largest reason. The commonest comes first.
-	Reasons []AlertReasonCount `json:"reasons,omitempty"`
+	Reasons []ReasonCount `json:"reasons,omitempty"`
 	// Full is true if a table has recently had no room for a value.
 	Full bool `json:"full,omitempty"`
 }
 
-// AlertReasonCount is the number of alerts with one largest reason.
-type AlertReasonCount struct {
-	anomaly.ColumnCause
+// ReasonCount is the number of alerts with one largest reason.
+type ReasonCount struct {
+	anomaly.Cause
 	Alerts int64 `json:"alerts"`
 }
 
 // MostFrequentReasons returns the most frequent reasons, the commonest first.
-func MostFrequentReasons(counts map[anomaly.ColumnCause]int64) (all []AlertReasonCount) {
+func MostFrequentReasons(counts map[anomaly.Cause]int64) (all []ReasonCount) {
 	for cause, n := range counts {
-		all = append(all, AlertReasonCount{cause, n})
+		all = append(all, ReasonCount{cause, n})
 	}
-	slices.SortFunc(all, func(a, b AlertReasonCount) int {
-		return cmp.Or(cmp.Compare(b.Alerts, a.Alerts), cmp.Compare(a.ColumnCause.String(), b.ColumnCause.String()))
+	slices.SortFunc(all, func(a, b ReasonCount) int {
+		return cmp.Or(cmp.Compare(b.Alerts, a.Alerts), cmp.Compare(a.Cause.String(), b.Cause.String()))
 	})
 	return all[:min(len(all), shownReasons)]
 }
 
-// RecentAlerts returns the recent alerts of a job without a label. s may be nil if the job has not trained yet.
-func (s *State) RecentAlerts(job *tidemill.Spec) *AlertSummary {
-	out := &AlertSummary{Budget: job.Anomalies.Alerts}
+// Alerts returns the recent alerts of a job without a label. s may be nil if the job has not trained yet.
+func (s *State) Alerts(job *tidemill.Spec) *Alerts {
+	out := &Alerts{Budget: job.Anomalies.Alerts}
 	if s == nil {
 		return out
 	}
@@ -126,7 +126,7 @@ func (s *State) RecentAlerts(job *tidemill.Spec) *AlertSummary {
 	if len(log) == keptAlerts { // earlier alerts are not known
 		out.Rows = min(out.Rows, n-log[0].example+1)
 	}
-	counts := map[anomaly.ColumnCause]int64{}
+	counts := map[anomaly.Cause]int64{}
 	for _, a := range log {
 		if a.example > n-out.Rows {
 			out.Alerts++
@@ -140,7 +140,7 @@ func (s *State) RecentAlerts(job *tidemill.Spec) *AlertSummary {
 }
 
 // Rate returns the share of the rows that were alerts.
-func (a *AlertSummary) Rate() float64 { return float64(a.Alerts) / float64(max(1, a.Rows)) }
+func (a *Alerts) Rate() float64 { return float64(a.Alerts) / float64(max(1, a.Rows)) }
 
 // FormatAlertRate formats a share of rows in the form of a budget.
 func FormatAlertRate(share float64) string {
@@ -156,19 +156,19 @@ func FormatAlertRate(share float64) string {
 }
 
 // String returns the figure as all commands print it.
-func (a *AlertSummary) String() string {
+func (a *Alerts) String() string {
 	return fmt.Sprintf("%s, budget %s, on the newest %s rows", FormatAlertRate(a.Rate()), FormatAlertRate(a.Budget.Share()), numtext.Count(a.Rows))
 }
 
-// HighRateWarning returns a warning if the rate of alerts is far above the budget, and otherwise "".
-func (a *AlertSummary) HighRateWarning() string {
+// Flood returns a warning if the rate of alerts is far above the budget, and otherwise "".
+func (a *Alerts) Flood() string {
 	const least = 10 // fewer alerts may be chance
 	if a.Alerts < least || a.Rate() < min(farAbove*a.Budget.Share(), (1+a.Budget.Share())/2) {
 		return ""
 	}
 	what := "alerts are far above their budget: " + a.String()
 	if len(a.Reasons) > 0 {
-		what += ". The commonest reason is " + a.Reasons[0].ColumnCause.String()
+		what += ". The commonest reason is " + a.Reasons[0].Cause.String()
 	}
 	return what
 }

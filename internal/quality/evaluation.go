@@ -7,7 +7,7 @@ type Evaluation struct {
 	Version int64 `json:"version"`
 	Label   Label `json:"label"`
 	evalmetrics.Result
-	Curve       evalmetrics.ThresholdCurve `json:"curve,omitempty"` // nil unless the label is binary and both classes occur
-	Diagnostics evalmetrics.ChartData      `json:"diagnostics"`
-	Notes       []string                   `json:"notes,omitempty"`
+	Curve       evalmetrics.Curve       `json:"curve,omitempty"` // nil unless the label is binary and both classes occur
+	Diagnostics evalmetrics.Diagnostics `json:"diagnostics"`
+	Notes       []string                `json:"notes,omitempty"`
 }

@@ -55,7 +55,7 @@ func versionsForDelayedLabels(ctx context.Context, b *blob.Bucket, model string,
 
 // ReadServingLoss returns the summary of a model's serving loss, or nil if there is none. serves is the model's last champion
 // record, and current is the summary in its judge's lease; either may be nil. If current is nil or refers to another
-// champion, Served uses the newest decision that has a summary for this champion.
+// champion, ReadServingLoss uses the newest decision that has a summary for this champion.
 func ReadServingLoss(ctx context.Context, b *blob.Bucket, model string, serves *tidemill.Champion, current *tidemill.ServedLoss) (*tidemill.ServedLoss, error) {
 	var named, champion int64
 	if serves != nil {

@@ -67,14 +67,14 @@ func (r *Route) add(p *tidemill.PipeStep) (err error) {
 		if st.ids, err = windowed.CompileDedupPlan(*s, p.Dedup, withPartition, partitionColumn); err != nil {
 			return err
 		}
-		r.reach += st.ids.MaxLookback()
+		r.reach += st.ids.Longest()
 	}
 	if s.Remembers() {
 		if st.windows, err = windowed.Compile(s, all, nil); err != nil {
 			return err
 		}
 		all = st.windows.Schema()
-		r.reach += st.windows.MaxLookback()
+		r.reach += st.windows.Longest()
 	}
 	st.names = slices.Sorted(maps.Keys(p.Copies))
 	var fields []arrow.Field
@@ -103,7 +103,7 @@ func (r *Route) Lookback() time.Duration { return r.reach }
 
 // EventTimeReader returns the reader of the event times in the first pipe's input, which has the given schema. t is the job's
 // time setting. The result is nil if the input has no known time column.
-func (r *Route) EventTimeReader(t tidemill.TimeSpec, schema *arrow.Schema) *feature.EventTimeReader {
+func (r *Route) EventTimeReader(t tidemill.TimeSpec, schema *arrow.Schema) *feature.Clock {
 	for i := range slices.Backward(r.stages) {
 		t.Column = r.stages[i].Copies[t.Column]
 	}
@@ -126,7 +126,7 @@ type Run struct {
 
 // stageState holds what a stage remembers of earlier rows.
 type stageState struct {
-	maker        *expr.ColumnEvaluator
+	maker        *expr.Maker
 	ids, windows *windowed.Pages
 }
 
@@ -135,12 +135,12 @@ func (r *Route) Start() *Run {
 	run := &Run{route: r, states: make([]stageState, len(r.stages))}
 	for i := range r.stages {
 		st, of := &run.states[i], &r.stages[i]
-		st.maker = of.computed.NewEvaluator()
+		st.maker = of.computed.NewMaker()
 		if of.ids != nil {
-			st.ids = of.ids.NewPages()
+			st.ids = of.ids.Pages()
 		}
 		if of.windows != nil {
-			st.windows = of.windows.NewPages()
+			st.windows = of.windows.Pages()
 		}
 	}
 	return run
@@ -206,7 +206,7 @@ func (s *compiledPipe) apply(st *stageState, b *batch) error {
 		if err != nil {
 			return err
 		}
-		for i, name := range s.windows.OutputColumnNames() {
+		for i, name := range s.windows.Made() {
 			add(name, made[i])
 		}
 	}
@@ -215,7 +215,7 @@ func (s *compiledPipe) apply(st *stageState, b *batch) error {
 		a.Retain()
 		add(s.names[i], a)
 	}
-	made, _, err := st.maker.EvalAll(b.rows)
+	made, _, err := st.maker.Made(b.rows)
 	if err != nil {
 		return err
 	}
@@ -246,6 +246,6 @@ func (s *compiledPipe) dropRepeats(pages *windowed.Pages, b *batch) error {
 	}
 	defer counted.Release()
 	b.drop(feature.DuplicateRows(counted))
-	pages.ExpireBefore(s.ids.MaxLookback())
+	pages.ExpireBefore(s.ids.Longest())
 	return nil
 }

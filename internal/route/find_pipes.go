@@ -87,8 +87,8 @@ func eventColumns(s *tidemill.Spec, schema *arrow.Schema) []string {
 	if err != nil || plan == nil { // the check of the spec reports the error
 		return nil
 	}
-	names := slices.Concat(plan.DedupAndUpdateColumns(), expr.ReferencedColumns(windowed.RowCondition(s)))
-	for _, f := range append(plan.Needs(), plan.TimeSourceColumns()...) {
+	names := slices.Concat(plan.IDColumns(), expr.ReferencedColumns(windowed.RowCondition(s)))
+	for _, f := range append(plan.Needs(), plan.TimeFields()...) {
 		names = append(names, f.Name)
 	}
 	return names

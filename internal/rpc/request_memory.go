@@ -24,10 +24,10 @@ const (
 	BodyGrace = 10 * time.Second
 )
 
-// RequestMemory limits the memory that requests use, from their first byte until they are answered. It counts gRPC messages on
+// Bodies limits the memory that requests use, from their first byte until they are answered. It counts gRPC messages on
 // the connections of Listen, and any bytes reported through Add. gRPC reads a whole message before a handler sees it,
 // and does not expose its length, so the bytes are counted as they arrive on the connection.
-type RequestMemory struct {
+type Bodies struct {
 	limit int64
 	held  atomic.Int64
 
@@ -35,13 +35,13 @@ type RequestMemory struct {
 	conns map[*meteredConn]struct{}
 }
 
-// NewRequestMemory returns a RequestMemory that lets requests use the given number of bytes in total.
-func NewRequestMemory(most int64) *RequestMemory {
-	return &RequestMemory{limit: most, conns: map[*meteredConn]struct{}{}}
+// NewRequestMemory returns a Bodies that lets requests use the given number of bytes in total.
+func NewRequestMemory(most int64) *Bodies {
+	return &Bodies{limit: most, conns: map[*meteredConn]struct{}{}}
 }
 
-// BytesInUse returns the number of bytes in use.
-func (b *RequestMemory) BytesInUse() int64 { return b.held.Load() }
+// Held returns the number of bytes in use.
+func (b *Bodies) Held() int64 { return b.held.Load() }
 
 // errOverLimit is the error for a message that exceeds the memory limit, and overLimitStatus is its gRPC status.
 var (
@@ -51,7 +51,7 @@ var (
 
 // Add counts n more bytes, or releases bytes if n is negative. It returns tidemill.ErrUnavailable if the limit is
 // exceeded. The bytes are counted even then, and the caller must release them soon.
-func (b *RequestMemory) Add(n int64) error {
+func (b *Bodies) Add(n int64) error {
 	if b.held.Add(n) <= b.limit || n <= 0 {
 		return nil
 	}
@@ -63,7 +63,7 @@ func (b *RequestMemory) Add(n int64) error {
 }
 
 // abortSlow aborts the messages that arrive more slowly than BodyRate.
-func (b *RequestMemory) abortSlow() {
+func (b *Bodies) abortSlow() {
 	b.mu.Lock()
 	all := make([]*meteredConn, 0, len(b.conns))
 	for c := range b.conns {
@@ -79,11 +79,11 @@ func (b *RequestMemory) abortSlow() {
 }
 
 // Listen wraps lis so that the bytes received on its connections are counted.
-func (b *RequestMemory) Listen(lis net.Listener) net.Listener { return &meteredListener{lis, b} }
+func (b *Bodies) Listen(lis net.Listener) net.Listener { return &meteredListener{lis, b} }
 
 type meteredListener struct {
 	net.Listener
-	b *RequestMemory
+	b *Bodies
 }
 
 func (l *meteredListener) Accept() (net.Conn, error) {
@@ -101,7 +101,7 @@ func (l *meteredListener) Accept() (net.Conn, error) {
 // meteredConn is a connection that counts the received bytes which are not yet part of a complete message.
 type meteredConn struct {
 	net.Conn
-	b *RequestMemory
+	b *Bodies
 
 	mu       sync.Mutex
 	readings []*meteredCall // calls that are waiting for a message
@@ -222,7 +222,7 @@ func newMeteredCall(ctx context.Context) *meteredCall {
 type meteredMessage struct {
 	message any
 	bytes   int64
-	all     *RequestMemory
+	all     *Bodies
 	grown   int64
 	refused error // set if the message was refused instead of decoded
 }
@@ -278,7 +278,7 @@ func (r *meteredCall) receive(m any, f func(any) error) (held int64, err error) 
 	return size + grown, nil
 }
 
-// MeteredService returns a copy of a service description whose messages are counted on connections from RequestMemory.Listen.
+// MeteredService returns a copy of a service description whose messages are counted on connections from Bodies.Listen.
 func MeteredService(d *grpc.ServiceDesc) *grpc.ServiceDesc {
 	out := *d
 	out.Methods = slices.Clone(d.Methods)

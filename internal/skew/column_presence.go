@@ -17,20 +17,20 @@ import (
 // sampleRows is the number of a topic's newest rows that the checks look at.
 const sampleRows = 1000
 
-// ColumnPresence describes how often the columns of a topic have a value.
-type ColumnPresence struct {
+// Presence describes how often the columns of a topic have a value.
+type Presence struct {
 	Rows   int64
 	Shares map[string]float64 // share of the rows with a value, by column
 }
 
 // MeasureColumnPresence measures the newest rows of a job's topic that satisfy its condition.
-func MeasureColumnPresence(ctx context.Context, stream source.Stream, s *tidemill.Spec) (*ColumnPresence, error) {
+func MeasureColumnPresence(ctx context.Context, stream source.Stream, s *tidemill.Spec) (*Presence, error) {
 	l, err := follow.Open(ctx, stream, s)
 	if err != nil {
 		return nil, err
 	}
 	defer l.Topic.Close()
-	p := &ColumnPresence{Shares: map[string]float64{}}
+	p := &Presence{Shares: map[string]float64{}}
 	err = scanNewestRows(ctx, l, s, func(rows arrow.RecordBatch) {
 		p.Rows += rows.NumRows()
 		for i, col := range rows.Columns() {
@@ -45,7 +45,7 @@ func MeasureColumnPresence(ctx context.Context, stream source.Stream, s *tidemil
 
 // scanNewestRows calls f with the newest rows of a job's topic that satisfy its condition. If few do, it reads further back.
 func scanNewestRows(ctx context.Context, l *follow.Log, s *tidemill.Spec, f func(arrow.RecordBatch)) error {
-	where := expr.CompileValid(&tidemill.Spec{Stream: s.Stream, Where: s.Where, Rules: s.Rules}, l.Info.Schema).NewEvaluator()
+	where := expr.CompileValid(&tidemill.Spec{Stream: s.Stream, Where: s.Where, Rules: s.Rules}, l.Info.Schema).NewMaker()
 	to, found := l.Info.Next, int64(0)
 	for back := int64(sampleRows); back <= mostOwnRows && found < sampleRows/4; back *= 7 {
 		from := follow.OffsetsRowsEarlier(l.Info.First, l.Info.Next, back)

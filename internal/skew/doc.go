@@ -2,7 +2,7 @@
 //
 // There are three checks:
 //
-//   - Replicas count the columns that requests have ([Counter]), and publish the counts ([Publish]). [RequestStats.MissingColumns]
+//   - Replicas count the columns that requests have ([Counter]), and publish the counts ([Publish]). [Requests.Lacking]
 //     compares them with the topic's newest rows ([MeasureColumnPresence]).
 //   - [CompareWindows] computes the windowed aggregates of the newest rows twice, as training does and as a replica does.
 //   - [Faults] lists the differences that a job keeps because of its edition.

@@ -41,7 +41,7 @@ type Monitor struct {
 
 // Result holds the findings for one job.
 type Result struct {
-	Windows *wire.WindowSkewCheck // nil if no windows were compared
+	Windows *wire.WindowCheck // nil if no windows were compared
 	Notices []wire.Notice
 }
 
@@ -55,9 +55,9 @@ type monitoredJob struct {
 	faultRows int64     // end of the topic at the last call of EditionNotices
 
 	mu       sync.Mutex // guards the fields below
-	windows  *wire.WindowSkewCheck
+	windows  *wire.WindowCheck
 	faults   []wire.Notice
-	presence *ColumnPresence
+	presence *Presence
 }
 
 // Forget drops the results for a job.
@@ -116,7 +116,7 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 		out.Notices = append(out.Notices, staleRequestsNotice(s, requests))
 	}
 	if incomplete && w.presence != nil {
-		for _, l := range requests.MissingColumns(requests.Reads, w.presence) {
+		for _, l := range requests.Lacking(requests.Reads, w.presence) {
 			out.Notices = append(out.Notices, wire.Notice{
 				Kind: wire.NoticeRequests, Column: l.Column, Share: l.Requests,
 				What: l.String() + ", so clients get worse answers than the served loss shows. Send the column, or train without it",
@@ -129,7 +129,7 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 // maxStale is the share of the recent requests that may lie beyond the label delay without a notice.
 const maxStale = 0.01
 
-func staleRequestsNotice(s *tidemill.Spec, r *RequestStats) wire.Notice {
+func staleRequestsNotice(s *tidemill.Spec, r *Requests) wire.Notice {
 	share := min(1, r.Stale/r.Weight)
 	return wire.Notice{
 		Kind: wire.NoticeRequests, Column: s.Label.Column, Share: share,
@@ -138,7 +138,7 @@ func staleRequestsNotice(s *tidemill.Spec, r *RequestStats) wire.Notice {
 	}
 }
 
-func windowMismatchNotice(s *tidemill.Spec, c *wire.WindowSkewCheck) wire.Notice {
+func windowMismatchNotice(s *tidemill.Spec, c *wire.WindowCheck) wire.Notice {
 	remedy := fmt.Sprintf("Replicas read topic %s. If its rows arrive late, name the topic of the events in stream.follow", s.Stream.Topic)
 	if s.Stream.Follow != "" {
 		remedy = fmt.Sprintf("Replicas read topic %s (stream.follow), which must get the same events as soon as they happen", s.Stream.Follow)

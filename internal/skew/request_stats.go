@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// RequestStats summarizes the columns of a model's recent requests. It is stored as JSON; see docs/format/requests.md.
+// Requests summarizes the columns of a model's recent requests. It is stored as JSON; see docs/format/requests.md.
 //
 // A request has the weight 1 + rows/20, because the rows of one request, such as the candidates of a ranking, tend to
 // have the same columns. Older requests count less.
-type RequestStats struct {
+type Requests struct {
 	At      time.Time         `json:"at"`     // time of the report
 	Rows    int64             `json:"rows"`   // number of rows since the replica started
 	Weight  float64           `json:"weight"` // total weight of the recent requests
@@ -117,10 +117,10 @@ func (c *RequestCounter) Rows() int64 {
 }
 
 // Stats returns the counts so far, without the fields At and Reads.
-func (c *RequestCounter) Stats() *RequestStats {
+func (c *RequestCounter) Stats() *Requests {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r := &RequestStats{Rows: c.rows, Weight: c.weight, Total: c.total, StaleRows: c.staleRows, Stale: c.stale, Columns: map[string]Counts{}}
+	r := &Requests{Rows: c.rows, Weight: c.weight, Total: c.total, StaleRows: c.staleRows, Stale: c.stale, Columns: map[string]Counts{}}
 	for name, at := range c.slots {
 		if s := c.counts[at]; s.lastSeen > 0 {
 			r.Columns[name] = Counts{Any: s.any, Values: s.values, Gone: c.total - s.lastSeen}
@@ -130,7 +130,7 @@ func (c *RequestCounter) Stats() *RequestStats {
 }
 
 // columnCounts returns the counts of a column.
-func (r *RequestStats) columnCounts(column string) Counts {
+func (r *Requests) columnCounts(column string) Counts {
 	if c, ok := r.Columns[column]; ok {
 		return c
 	}
@@ -141,13 +141,13 @@ func (r *RequestStats) columnCounts(column string) Counts {
 const outdated = 2 * time.Minute
 
 // mergeRequestStats returns the sum of the reports of several replicas, or nil if there are none.
-func mergeRequestStats(reports []*RequestStats) *RequestStats {
+func mergeRequestStats(reports []*Requests) *Requests {
 	if len(reports) == 0 {
 		return nil
 	}
-	newest := slices.MaxFunc(reports, func(a, b *RequestStats) int { return a.At.Compare(b.At) })
-	reports = slices.DeleteFunc(slices.Clone(reports), func(r *RequestStats) bool { return newest.At.Sub(r.At) > outdated })
-	sum := &RequestStats{At: newest.At, Reads: newest.Reads, Columns: map[string]Counts{}}
+	newest := slices.MaxFunc(reports, func(a, b *Requests) int { return a.At.Compare(b.At) })
+	reports = slices.DeleteFunc(slices.Clone(reports), func(r *Requests) bool { return newest.At.Sub(r.At) > outdated })
+	sum := &Requests{At: newest.At, Reads: newest.Reads, Columns: map[string]Counts{}}
 	for _, r := range reports {
 		sum.Rows += r.Rows
 		sum.Weight += r.Weight
@@ -168,15 +168,15 @@ func mergeRequestStats(reports []*RequestStats) *RequestStats {
 	return sum
 }
 
-// A MissingColumn describes a column that requests lack far more often than the topic's rows do.
-type MissingColumn struct {
+// A Lack describes a column that requests lack far more often than the topic's rows do.
+type Lack struct {
 	Column string
 	// Requests and Topic are the shares of rows without a value.
 	Requests, Topic float64
 }
 
 // String describes the difference.
-func (l MissingColumn) String() string {
+func (l Lack) String() string {
 	return fmt.Sprintf("column %q is missing in %s of the requests, but in %s of the topic's rows", l.Column, Percent(l.Requests), Percent(l.Topic))
 }
 
@@ -188,7 +188,7 @@ func Percent(share float64) string {
 	return fmt.Sprintf("%.0f %%", 100*share)
 }
 
-// Thresholds for MissingColumns.
+// Thresholds for Lacking.
 const (
 	minGap      = 0.25 // difference between the shares that counts as large, unless the requests have less than half
 	minWeight   = 50   // weight of requests from which a share is trusted
@@ -197,19 +197,19 @@ const (
 	minUnseen   = 20   // number of rows after which a column that no request had makes a challenger wait
 )
 
-// MissingColumns returns those of the given columns that the requests lack far more often than the topic's rows do. r may be
+// Lacking returns those of the given columns that the requests lack far more often than the topic's rows do. r may be
 // nil.
-func (r *RequestStats) MissingColumns(columns []string, topic *ColumnPresence) []MissingColumn {
+func (r *Requests) Lacking(columns []string, topic *Presence) []Lack {
 	return r.findMissingColumns(columns, topic, false)
 }
 
-// Awaited is like MissingColumns, but needs less evidence for a column that no request has had. A takeover can wait until
+// Awaited is like Lacking, but needs less evidence for a column that no request has had. A takeover can wait until
 // there is more.
-func (r *RequestStats) Awaited(columns []string, topic *ColumnPresence) []MissingColumn {
+func (r *Requests) Awaited(columns []string, topic *Presence) []Lack {
 	return r.findMissingColumns(columns, topic, true)
 }
 
-func (r *RequestStats) findMissingColumns(columns []string, topic *ColumnPresence, cautious bool) (all []MissingColumn) {
+func (r *Requests) findMissingColumns(columns []string, topic *Presence, cautious bool) (all []Lack) {
 	if r == nil || r.Weight <= 0 {
 		return nil
 	}
@@ -219,9 +219,9 @@ func (r *RequestStats) findMissingColumns(columns []string, topic *ColumnPresenc
 		switch n := min(r.Weight, float64(topic.Rows)); {
 		case p == 0:
 		case c.Gone >= minGone && min(c.Gone, float64(topic.Rows))*p >= 2*minEvidence, cautious && c.Any == 0 && r.Rows >= minUnseen && float64(r.Rows)*p >= 3:
-			all = append(all, MissingColumn{name, 1, 1 - p})
+			all = append(all, Lack{name, 1, 1 - p})
 		case n >= minWeight && (p-some >= minGap || values <= p/2) && n*bernoulliKL(values, p) >= minEvidence:
-			all = append(all, MissingColumn{name, 1 - values, 1 - p})
+			all = append(all, Lack{name, 1 - values, 1 - p})
 		}
 	}
 	return all
@@ -229,7 +229,7 @@ func (r *RequestStats) findMissingColumns(columns []string, topic *ColumnPresenc
 
 // Complete reports whether the requests so far had a value for each of the columns in every row. The topic then need
 // not be read. r may be nil.
-func (r *RequestStats) Complete(columns []string) bool {
+func (r *Requests) Complete(columns []string) bool {
 	return r == nil || !slices.ContainsFunc(columns, func(name string) bool { return r.columnCounts(name).Values < 0.99*r.Weight })
 }
 

@@ -33,7 +33,7 @@ func (c client) send(r *rand.Rand, to *RequestCounter) {
 }
 
 func lacks(c *RequestCounter, topic float64) bool {
-	return len(c.Stats().MissingColumns([]string{"x"}, &ColumnPresence{Rows: sampleRows, Shares: map[string]float64{"x": topic}})) > 0
+	return len(c.Stats().Lacking([]string{"x"}, &Presence{Rows: sampleRows, Shares: map[string]float64{"x": topic}})) > 0
 }
 
 // Requests that have a column as often as the topic raise no notice, however rare the column is.

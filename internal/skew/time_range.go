@@ -42,7 +42,7 @@ func completeUpTo(ctx context.Context, l *follow.Log, plan *windowed.Plan) (ms i
 			if err != nil {
 				return 0, false, err
 			}
-			last, appended[p] = append(last, plan.EventTimesMillis(nil, b.Rows)...), b.Appended
+			last, appended[p] = append(last, plan.Times(nil, b.Rows)...), b.Appended
 		}
 		times[p] = medianEventTime(last)
 	}
@@ -98,10 +98,10 @@ func eventTimeAtCut(ctx context.Context, l *follow.Log, plan *windowed.Plan, cut
 
 // selectRows returns the rows that windows read and that lie in the span. The caller releases the result.
 func (s timeRange) selectRows(plan *windowed.Plan, rows arrow.RecordBatch) arrow.RecordBatch {
-	read := feature.DropRows(rows, plan.ExcludedOrBadRows(rows))
+	read := feature.DropRows(rows, plan.Ignored(rows))
 	defer read.Release()
 	var outside []feature.BadRow
-	for i, ms := range plan.EventTimesMillis(nil, read) {
+	for i, ms := range plan.Times(nil, read) {
 		if ms < s.from || ms > s.to {
 			outside = append(outside, feature.BadRow{Row: i})
 		}

@@ -371,13 +371,13 @@ func (p *tablePage) decode(rec arrow.RecordBatch, t TableLayout) error {
 	for i := range n {
 		row := p.rows[i*width : (i+1)*width]
 		copy(t.Weight(row), weight[i*t.Dim:(i+1)*t.Dim])
-		copy(t.OptimizerState(row), state[i*t.State:(i+1)*t.State])
+		copy(t.StateOf(row), state[i*t.State:(i+1)*t.State])
 		if t.Average {
-			copy(t.AveragedWeights(row), average[i*t.Dim:(i+1)*t.Dim])
-			t.SetAveragedAt(row, at[i])
+			copy(t.AverageOf(row), average[i*t.Dim:(i+1)*t.Dim])
+			t.PutAt(row, at[i])
 		}
 		if t.Uses {
-			t.SetUsageBits(row, uses[i])
+			t.PutUses(row, uses[i])
 		}
 	}
 	return nil

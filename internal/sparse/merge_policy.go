@@ -11,12 +11,12 @@ func (t *Table) Compact() (*Table, error) {
 		for _, l := range t.Layers() {
 			entries = append(entries, int64(len(l.rows.IDs)+len(l.rows.Gone)))
 		}
-		n := layersToMerge(entries, t.RowCountsByShard(1, HeapAllocator{})[0])
+		n := layersToMerge(entries, t.ShardRows(1, HeapAllocator{})[0])
 		if n < 2 {
 			return t, nil
 		}
 		var err error
-		if t, err = t.MergeTopLayers(n, HeapAllocator{}); err != nil {
+		if t, err = t.Collapse(n, HeapAllocator{}); err != nil {
 			return nil, err
 		}
 	}

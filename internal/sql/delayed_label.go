@@ -34,7 +34,7 @@ type qualifiedColumn struct {
 const valueForm = "COALESCE((SELECT SUM(c.amount) FROM chargebacks c WHERE c.payment = payments.id AND c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY), 0) AS label"
 
 // laterFunctions maps the aggregate functions that a label subquery may use to their join functions.
-var laterFunctions = map[string]join.LabelAggregate{"COUNT": join.Count, "SUM": join.Sum, "AVG": join.Mean, "MIN": join.Min, "MAX": join.Max}
+var laterFunctions = map[string]join.Function{"COUNT": join.Count, "SUM": join.Sum, "AVG": join.Mean, "MIN": join.Min, "MAX": join.Max}
 
 // atDelayedLabelSubquery reports whether the next tokens begin a subquery that takes a delayed label from another topic.
 func (r *parser) atDelayedLabelSubquery() bool {

@@ -28,9 +28,9 @@ type Rows struct {
 	Label string // name of the label column
 	SQL   string // the pipe's statement
 
-	Within   time.Duration       // how long after its row a label may come
-	Time     string              // name of the column with a row's event time
-	Function join.LabelAggregate // join function, which determines the label's type
+	Within   time.Duration // how long after its row a label may come
+	Time     string        // name of the column with a row's event time
+	Function join.Function // join function, which determines the label's type
 
 	t     *Translation
 	parts []copiedRange
@@ -106,21 +106,21 @@ func (r *parser) generateLabelJoin(s *statement) *Rows {
 	return rows
 }
 
-// InputSettings returns the part of the pipe's settings that describes how it reads the events.
-func (w *Rows) InputSettings() (*tidemill.Spec, error) {
+// Input returns the part of the pipe's settings that describes how it reads the events.
+func (w *Rows) Input() (*tidemill.Spec, error) {
 	pipe, err := TranslatePipe([]byte(w.SQL), w.t.file)
 	if err != nil {
-		return nil, w.RemapError(err)
+		return nil, w.Located(err)
 	}
 	doc, err := spec.Parse(pipe.YAML, w.t.file)
 	if err != nil {
-		return nil, w.RemapError(pipe.RemapError(err))
+		return nil, w.Located(pipe.RemapError(err))
 	}
 	return doc.Spec, nil
 }
 
-// RemapMessage rewrites the positions in a message about the pipe to positions in the original statement.
-func (w *Rows) RemapMessage(text string) string {
+// Text rewrites the positions in a message about the pipe to positions in the original statement.
+func (w *Rows) Text(text string) string {
 	places := regexp.MustCompile(regexp.QuoteMeta(w.t.file) + `:(\d+):(\d+)`)
 	return places.ReplaceAllStringFunc(text, func(s string) string {
 		m := places.FindStringSubmatch(s)
@@ -136,12 +136,12 @@ func (w *Rows) RemapMessage(text string) string {
 	})
 }
 
-// RemapError returns err with its positions rewritten to refer to the original statement.
-func (w *Rows) RemapError(err error) error {
+// Located returns err with its positions rewritten to refer to the original statement.
+func (w *Rows) Located(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &remappedError{w.RemapMessage(err.Error()), err}
+	return &remappedError{w.Text(err.Error()), err}
 }
 
 // byteOffset converts a line and column in text to a byte offset. It is the inverse of expr.Position.

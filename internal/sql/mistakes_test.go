@@ -33,7 +33,7 @@ func readFor(text string, topic *arrow.Schema) (*spec.Document, error) {
 	if err != nil {
 		return nil, t.RemapError(err)
 	}
-	doc.AddWeekdayParts(topic)
+	doc.Moments(topic)
 	return doc, t.RemapError(doc.Check(topic))
 }
 

@@ -96,7 +96,7 @@ func (t *Table) SameTypes(schema *arrow.Schema) bool {
 		if rows.TypeName(other) == rows.TypeName(f.Type) {
 			continue
 		}
-		set := slices.ContainsFunc(t.cfg.Read.Columns, func(c file.DeclaredColumnType) bool { return c.Name == f.Name })
+		set := slices.ContainsFunc(t.cfg.Read.Columns, func(c file.ColumnType) bool { return c.Name == f.Name })
 		if set || !rows.CanWiden(other, f.Type) && !rows.CanWiden(f.Type, other) {
 			return false
 		}

@@ -106,11 +106,11 @@ func (t *Table) release() {
 	t.sample, t.reordered = nil, nil
 }
 
-// Open reads all files once. Later passes read their parsed rows from a temporary file; see file.ParsedRowSpool.
+// Open reads all files once. Later passes read their parsed rows from a temporary file; see file.Spool.
 // The caller closes the table.
 func Open(ctx context.Context, cfg Config) (*Table, error) {
 	t := &Table{cfg: cfg, labels: autospec.NewLabelCounts(cfg.Label), order: autospec.NewSortDetector(cfg.Label)}
-	t.cfg.Read.Spool = new(file.ParsedRowSpool)
+	t.cfg.Read.Spool = new(file.Spool)
 	if t.cfg.Read.InferRows == 0 {
 		t.cfg.Read.InferRows = inferRows
 	}

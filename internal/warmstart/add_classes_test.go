@@ -43,8 +43,8 @@ func TestAddClasses(t *testing.T) {
 				for id, row := range was.rows[l.Name] {
 					got := is.rows[l.Name][id]
 					for from, to := range places {
-						if got[to] != row[from] || wide.AveragedWeights(got)[to] != l.AveragedWeights(row)[from] ||
-							wide.OptimizerState(got)[to] != l.OptimizerState(row)[from] || wide.OptimizerState(got)[wide.Dim+to] != l.OptimizerState(row)[l.Dim+from] {
+						if got[to] != row[from] || wide.AverageOf(got)[to] != l.AverageOf(row)[from] ||
+							wide.StateOf(got)[to] != l.StateOf(row)[from] || wide.StateOf(got)[wide.Dim+to] != l.StateOf(row)[l.Dim+from] {
 							t.Fatalf("table %s: %v has become %v", l.Name, row, got)
 						}
 					}

@@ -34,9 +34,9 @@ func columnsWithDedup(s *tidemill.Spec) []tidemill.MemorySpec {
 	return slices.Concat([]tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: id, By: []string{id}, Within: s.Dedup.Within}}, Columns(s))
 }
 
-// DedupAndUpdateColumns returns the columns by which the plan finds duplicates and updates. If rows lack such a column, none of them
+// IDColumns returns the columns by which the plan finds duplicates and updates. If rows lack such a column, none of them
 // is a duplicate or an update.
-func (p *Plan) DedupAndUpdateColumns() (names []string) {
+func (p *Plan) IDColumns() (names []string) {
 	for i := range p.groups {
 		if g := &p.groups[i]; !g.hasAggregates() {
 			names = append(names, g.by...)
@@ -59,14 +59,14 @@ func CompileDedupPlan(s tidemill.Spec, d tidemill.DedupSpec, schema *arrow.Schem
 // hasDedup reports whether the first group counts ids.
 func (p *Plan) hasDedup() bool { return len(p.groups) > 0 && p.groups[0].ids }
 
-// HasAggregates reports whether the plan computes aggregates for the model, as opposed to only finding duplicates. p may
+// Aggregates reports whether the plan computes aggregates for the model, as opposed to only finding duplicates. p may
 // be nil.
-func (p *Plan) HasAggregates() bool {
+func (p *Plan) Aggregates() bool {
 	return p != nil && slices.ContainsFunc(p.groups, func(g aggregateGroup) bool { return g.hasAggregates() })
 }
 
-// HasNonLabelAggregates reports whether the plan has aggregates that are not over the label. p may be nil.
-func (p *Plan) HasNonLabelAggregates() bool {
+// ReadsEvents reports whether the plan has aggregates that are not over the label. p may be nil.
+func (p *Plan) ReadsEvents() bool {
 	return p != nil && slices.ContainsFunc(p.groups, func(g aggregateGroup) bool { return g.hasAggregates() && !g.label })
 }
 

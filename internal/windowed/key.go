@@ -139,7 +139,7 @@ func (r *inputReader) keyColumn(g *aggregateGroup, k int, rows arrow.RecordBatch
 type SeriesKeyReader struct {
 	key    aggregateGroup
 	reader inputReader
-	clock  *feature.EventTimeReader // nil if the job has no time column
+	clock  *feature.Clock // nil if the job has no time column
 	zone   *zone.Converter
 }
 

@@ -43,12 +43,12 @@ func Limit(s *tidemill.Spec) int {
 	return mostPages
 }
 
-// NewPages returns the empty state before a log's first row, with the job's limit. When a table is full, its expired pages
+// Pages returns the empty state before a log's first row, with the job's limit. When a table is full, its expired pages
 // are evicted.
-func (p *Plan) NewPages() *Pages { return p.PagesWithLimit(Limit(p.spec)) }
+func (p *Plan) Pages() *Pages { return p.PagesUpTo(Limit(p.spec)) }
 
-// PagesWithLimit is like Pages, but with another limit. The aggregates may then differ from the job's.
-func (p *Plan) PagesWithLimit(most int) *Pages {
+// PagesUpTo is like Pages, but with another limit. The aggregates may then differ from the job's.
+func (p *Plan) PagesUpTo(most int) *Pages {
 	m := &Pages{series: slices.IndexFunc(p.tables, func(t Table) bool { return t.Name == seriesTable })}
 	for i := range p.tables {
 		limit := most

@@ -22,7 +22,7 @@ func newCondition(s *tidemill.Spec, where string, schema *arrow.Schema) *conditi
 	if compiled == nil {
 		return nil
 	}
-	return &condition{compiled.Inputs(), sync.Pool{New: func() any { return compiled.NewEvaluator() }}}
+	return &condition{compiled.Inputs(), sync.Pool{New: func() any { return compiled.NewMaker() }}}
 }
 
 // columns returns the topic's columns that the condition reads.
@@ -39,7 +39,7 @@ func (c *condition) excluded(rows arrow.RecordBatch) (bad []feature.BadRow) {
 	if c == nil {
 		return nil
 	}
-	m := c.makers.Get().(*expr.ColumnEvaluator) //nolint:forcetypeassert // the pool holds nothing else
+	m := c.makers.Get().(*expr.Maker) //nolint:forcetypeassert // the pool holds nothing else
 	defer c.makers.Put(m)
 	return feature.AppendExcludedRows(m, nil, rows)
 }
@@ -52,20 +52,20 @@ func RowCondition(s *tidemill.Spec) string {
 	return s.Where
 }
 
-// RowsExcludedByCondition returns the rows that windows do not read because of a condition, in ascending order. As in SQL, WHERE
+// Excluded returns the rows that windows do not read because of a condition, in ascending order. As in SQL, WHERE
 // applies before window functions.
-func (p *Plan) RowsExcludedByCondition(rows arrow.RecordBatch) []feature.BadRow {
+func (p *Plan) Excluded(rows arrow.RecordBatch) []feature.BadRow {
 	return p.counted.excluded(rows)
 }
 
-// ExcludedOrBadRows returns the rows that windows do not read, in ascending order: those that RowsExcludedByCondition or Check returns.
-func (p *Plan) ExcludedOrBadRows(rows arrow.RecordBatch) []feature.BadRow {
-	return sortAndDedupRows(append(p.RowsExcludedByCondition(rows), p.Check(rows)...))
+// Ignored returns the rows that windows do not read, in ascending order: those that Excluded or Check returns.
+func (p *Plan) Ignored(rows arrow.RecordBatch) []feature.BadRow {
+	return sortAndDedupRows(append(p.Excluded(rows), p.Check(rows)...))
 }
 
-// UntrainedRows returns the rows that windows have read and that the job skips all the same, in ascending order. These are
+// Untrained returns the rows that windows have read and that the job skips all the same, in ascending order. These are
 // repeats and, with updates.id, the records that fail the job's condition. rows must have its windowed aggregates.
-func (p *Plan) UntrainedRows(rows arrow.RecordBatch) []feature.BadRow {
+func (p *Plan) Untrained(rows arrow.RecordBatch) []feature.BadRow {
 	bad := feature.DuplicateRows(rows)
 	if p.counted != p.trained {
 		bad = sortAndDedupRows(append(bad, p.trained.excluded(rows)...))
@@ -84,7 +84,7 @@ func sortAndDedupRows(bad []feature.BadRow) []feature.BadRow {
 func (p *Plan) Follow(m *Pages, b tidemill.Batch) (tidemill.Batch, error) {
 	rows := b.Rows
 	defer func() { rows.Release() }()
-	if bad := p.ExcludedOrBadRows(rows); len(bad) > 0 {
+	if bad := p.Ignored(rows); len(bad) > 0 {
 		offsets, next := make([]int64, 0, rows.NumRows()), 0
 		for i := range int(rows.NumRows()) {
 			if next < len(bad) && bad[next].Row == i {
@@ -102,9 +102,9 @@ func (p *Plan) Follow(m *Pages, b tidemill.Batch) (tidemill.Batch, error) {
 	return b, err
 }
 
-// AddRows adds rows from the log to m without returning their aggregates. It skips the rows that Ignored returns.
-func (p *Plan) AddRows(m *Pages, rows arrow.RecordBatch) error {
-	good := feature.DropRows(rows, p.ExcludedOrBadRows(rows))
+// Note adds rows from the log to m without returning their aggregates. It skips the rows that Ignored returns.
+func (p *Plan) Note(m *Pages, rows arrow.RecordBatch) error {
+	good := feature.DropRows(rows, p.Ignored(rows))
 	defer good.Release()
 	return p.ingest(m, good)
 }

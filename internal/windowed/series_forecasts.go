@@ -139,5 +139,5 @@ func (c *checker) series() {
 	}
 }
 
-// HasForecasts reports whether the plan computes the forecasts of series. p may be nil.
-func (p *Plan) HasForecasts() bool { return p != nil && p.horizon >= 0 && p.groups[p.horizon].series }
+// Forecasts reports whether the plan computes the forecasts of series. p may be nil.
+func (p *Plan) Forecasts() bool { return p != nil && p.horizon >= 0 && p.groups[p.horizon].series }

@@ -73,7 +73,7 @@ func (s *grpcService) leader(ctx context.Context) (context.Context, *jobs.Servic
 	return rpc.WithForwarded(ctx), nil, trainerpb.NewJobsClient(conn), nil
 }
 
-// queryLeader runs a read-only call on the leading trainer. If this process leads, query calls the function `here`; otherwise
+// queryLeader runs a read-only call on the leading trainer. If this process leads, queryLeader calls the function `here`; otherwise
 // it forwards the call with the RPC `there`. If the leader is unreachable, it returns tidemill.ErrNotReady so that the
 // caller can retry.
 func queryLeader[Q, A any](ctx context.Context, s *grpcService, m *Q, there func(trainerpb.JobsClient, context.Context, *Q, ...grpc.CallOption) (*A, error), here func(*jobs.Service) (*A, error)) (*A, error) {

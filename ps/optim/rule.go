@@ -23,7 +23,7 @@ type Rule interface {
 
 // uniformRule is a rule whose hyper-parameters are the same for all rows, so that one kernel call can update many rows.
 type uniformRule interface {
-	update(scale float32) (kernel.Update, kernel.Hyperparams)
+	update(scale float32) (kernel.Update, kernel.Hyper)
 }
 
 // ApplyRows calls r.Apply on each row in order. rows[i] points to dim weights followed by their state, and grads[i]
@@ -34,7 +34,7 @@ func ApplyRows(r Rule, rows, grads []*float32, dim int, scale float32) {
 
 func applyRows(level kernel.Level, r Rule, rows, grads []*float32, dim int, scale float32) {
 	if a, ok := r.(uniformRule); ok {
-		if u, h := a.update(scale); level.ApplyOptimizerToRows(u, rows, grads, dim, &h) {
+		if u, h := a.update(scale); level.UpdateRows(u, rows, grads, dim, &h) {
 			return
 		}
 	}

@@ -159,7 +159,7 @@ func decodeReport(m *trainerpb.Report) (job string, r *wire.Report, err error) {
 		Joined: m.GetJoined(), Next: m.GetNext(), Acked: m.GetAcked(),
 		AtEnd: m.GetAtEnd(), End: m.GetEnd(), Torn: m.GetTorn(), Fault: m.GetFault(),
 		Routes: m.GetRoutes(),
-		Spent:  wire.WorkerTimes{Computing: time.Duration(m.GetComputingNs()), OnServers: time.Duration(m.GetOnServersNs()), OnRows: time.Duration(m.GetOnRowsNs())},
+		Spent:  wire.Spent{Computing: time.Duration(m.GetComputingNs()), OnServers: time.Duration(m.GetOnServersNs()), OnRows: time.Duration(m.GetOnRowsNs())},
 	}
 	for _, o := range m.GetOffers() {
 		f := wire.Offer{First: o.GetFirst(), Step: o.GetStep(), Count: o.GetCount()}

@@ -33,7 +33,7 @@ type rowsEncoder struct {
 
 // encode returns the message for a parcel, or nil if the parcel is too large or cannot be encoded. The caller must send
 // the message.
-func (k *rowsEncoder) encode(p wire.GrantedRows) *rpc.ZeroCopyOutgoing {
+func (k *rowsEncoder) encode(p wire.Parcel) *rpc.ZeroCopyOutgoing {
 	m := &trainerpb.Parcel{Earlier: p.Earlier, First: p.Range.First, Next: p.Range.Next, AppendedNs: rows.UnixNano(p.Appended)}
 	size := rows.Size(p.Rows)
 	if p.Offsets != nil {

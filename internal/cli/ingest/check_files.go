@@ -60,7 +60,7 @@ func checkFile(ctx context.Context, cfg produce.Config, base *arrow.Schema, name
 	defer f.Close()
 	opts := cfg.Read
 	if base != nil {
-		opts.AddTopicTypes(base)
+		opts.Continue(base)
 	}
 	if cfg.DeadLetter != nil {
 		opts.Bad = func(file.BadRow) error { return nil }

@@ -73,7 +73,7 @@ func Produce(ctx context.Context, o Options) (_ *Result, err error) {
 // appendRows runs cfg against the stream. If check is set, it validates all files first.
 func appendRows(ctx context.Context, con display.Console, stream source.Stream, cfg produce.Config, check bool) (*Result, error) {
 	if check && cfg.Stdin == nil {
-		cfg.Read.Spool = new(file.ParsedRowSpool)
+		cfg.Read.Spool = new(file.Spool)
 		defer cfg.Read.Spool.Close()
 		if err := checkFiles(ctx, con, stream, cfg); err != nil {
 			return nil, err

@@ -14,12 +14,12 @@ import (
 const skipType = "skip"
 
 // ReadSchema reads a schema file, which has one NAME: TYPE per line.
-func ReadSchema(name string) ([]file.DeclaredColumnType, error) {
+func ReadSchema(name string) ([]file.ColumnType, error) {
 	data, err := ReadFileWithLimit(name, "a schema file", maxSchemaBytes)
 	if err != nil {
 		return nil, err
 	}
-	var out []file.DeclaredColumnType
+	var out []file.ColumnType
 	lines := map[string]int{}
 	names := append(rows.TypeNames(), skipType)
 	for i, line := range strings.Split(string(bytes.TrimPrefix(data, []byte("\xEF\xBB\xBF"))), "\n") {
@@ -35,7 +35,7 @@ func ReadSchema(name string) ([]file.DeclaredColumnType, error) {
 		if at < 1 {
 			return nil, bad(fmt.Sprintf("%q is not a column definition", line), "write NAME: TYPE")
 		}
-		c := file.DeclaredColumnType{Name: strings.TrimSpace(line[:at]), Place: place}
+		c := file.ColumnType{Name: strings.TrimSpace(line[:at]), Place: place}
 		typ := strings.TrimSpace(line[at+1:])
 		if c.Type = rows.TypeOf(typ); c.Type == nil && typ != skipType {
 			remedy := "use " + strings.Join(names, ", ")

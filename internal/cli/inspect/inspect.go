@@ -101,7 +101,7 @@ type Options struct {
 	Progress func(what string)
 }
 
-// ScanStore lists the contents of the store b. Damage is part of the report. Look fails only if the store cannot be read at
+// ScanStore lists the contents of the store b. Damage is part of the report. ScanStore fails only if the store cannot be read at
 // all, or ctx ends.
 func ScanStore(ctx context.Context, b *blob.Bucket, opts Options) (*Report, error) {
 	r := &Report{Jobs: []Job{}, Models: []Model{}, Verified: opts.Verify}
@@ -160,7 +160,7 @@ func listFolders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, 
 
 // storeScan holds the state of one call of ScanStore.
 type storeScan struct {
-	tables snapshot.TableCache
+	tables snapshot.Cache
 	// lastVersion holds the files of the last verified version. It keeps their table layers cached, so that layers
 	// shared with the next version are verified only once.
 	lastVersion *snapshot.VersionFiles

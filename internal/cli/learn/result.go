@@ -48,9 +48,9 @@ type Result struct {
 	Served *tidemill.ServedLoss `json:"served"` // null if the rows were too few to score a version
 
 	// Alerts and Unusual are set for a job without a label, and cover the whole table. Output names the table of scores.
-	Alerts  *progress.AlertSummary `json:"alerts,omitempty"`
-	Unusual []backtest.UnusualRow  `json:"unusual,omitempty"`
-	Output  string                 `json:"output,omitempty"`
+	Alerts  *progress.Alerts      `json:"alerts,omitempty"`
+	Unusual []backtest.UnusualRow `json:"unusual,omitempty"`
+	Output  string                `json:"output,omitempty"`
 
 	Status jobs.Status `json:"-"` // final status of the job
 	// Version is the champion, or the newest version if none serves. It is nil if the job made no version.

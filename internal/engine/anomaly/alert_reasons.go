@@ -37,15 +37,15 @@ type FeatureContribution struct {
 	Kind  Kind
 }
 
-// ColumnCause is a column with the kind of reason that it gives.
-type ColumnCause struct {
+// Cause is a column with the kind of reason that it gives.
+type Cause struct {
 	Column string `json:"column"`
 	Part   string `json:"part,omitempty"` // the part of a time, such as half_hour
 	Reason string `json:"reason"`
 }
 
 // DecodeCause decodes engine.Finding.Reason. ok is false if the job has no such feature.
-func DecodeCause(s *tidemill.Spec, reason int) (c ColumnCause, ok bool) {
+func DecodeCause(s *tidemill.Spec, reason int) (c Cause, ok bool) {
 	j := reason / len(kindNames)
 	if reason < 0 || j >= len(s.Features) {
 		return c, false
@@ -53,15 +53,15 @@ func DecodeCause(s *tidemill.Spec, reason int) (c ColumnCause, ok bool) {
 	return featureCause(&s.Features[j], Kind(reason%len(kindNames))), true
 }
 
-func featureCause(f *tidemill.FeatureSpec, k Kind) ColumnCause {
-	return ColumnCause{Column: ReasonColumn(f), Part: f.Part, Reason: k.String()}
+func featureCause(f *tidemill.FeatureSpec, k Kind) Cause {
+	return Cause{Column: ReasonColumn(f), Part: f.Part, Reason: k.String()}
 }
 
 // ReasonColumn returns the name under which a feature appears in reasons: that of its column, or its own for a cross.
 func ReasonColumn(f *tidemill.FeatureSpec) string { return cmp.Or(f.Column, f.Name) }
 
 // displayName names the column, or its part of a time.
-func (c ColumnCause) displayName() string {
+func (c Cause) displayName() string {
 	switch c.Part {
 	case "":
 		return c.Column
@@ -72,11 +72,11 @@ func (c ColumnCause) displayName() string {
 }
 
 // String returns a phrase such as "country: unusual for key".
-func (c ColumnCause) String() string { return c.displayName() + ": " + c.Reason }
+func (c Cause) String() string { return c.displayName() + ": " + c.Reason }
 
 // Reason is one entry of the output why.
 type Reason struct {
-	ColumnCause
+	Cause
 	Value        json.RawMessage `json:"value"`
 	Contribution float64         `json:"contribution"`
 }
@@ -94,14 +94,14 @@ type Explainer struct {
 // Explain returns the Explainer of the last batch. rows are the rows of that batch, and plan is the job's plan. The caller
 // releases the result.
 func (s *Stepper) Explain(plan *feature.Plan, rows arrow.RecordBatch) (*Explainer, error) {
-	e, computed := &Explainer{step: s}, plan.ComputedColumns()
+	e, computed := &Explainer{step: s}, plan.Computed()
 	for _, f := range feature.WithImpliedFeatures(s.m.spec) {
 		var column arrow.Array
 		at := rows.Schema().FieldIndices(f.Column)
 		switch {
 		case slices.ContainsFunc(computed, func(c feature.Column) bool { return c.Name == f.Column }):
 			var err error
-			if column, err = plan.ComputeColumn(rows, f.Column); err != nil {
+			if column, err = plan.Compute(rows, f.Column); err != nil {
 				e.Release()
 				return nil, err
 			}

@@ -141,7 +141,7 @@ func (s *Stepper) score(i int, look []engine.Lookup, p *engine.Params) {
 	if IsAlert(m.spec, s.Tail(float32(score))) {
 		out.Losses[i] = 1
 	}
-	out.Findings[i] = engine.AnomalyFinding{Reason: largest*len(kindNames) + int(terms[largest].Kind), Uncounted: r.uncounted}
+	out.Findings[i] = engine.Finding{Reason: largest*len(kindNames) + int(terms[largest].Kind), Uncounted: r.uncounted}
 }
 
 // IsAlert reports whether a row with the given tail is within the job's budget of alerts.

@@ -230,7 +230,7 @@ func (s *Stepper) FeatureContributions(i int) []FeatureContribution {
 }
 
 // LargestCause returns the largest reason of example i of the last batch.
-func (s *Stepper) LargestCause(i int) ColumnCause {
+func (s *Stepper) LargestCause(i int) Cause {
 	cause, _ := DecodeCause(s.m.spec, s.result.Findings[i].Reason)
 	return cause
 }

@@ -11,7 +11,7 @@ import "github.com/tidemill/tidemill/internal/engine"
 // progressive predictions.
 
 // hideNewestLabels returns params with table rows that exclude the newest labels, those of the current epoch. The result is valid
-// until the next call. If the job has no label delay, settle returns params itself.
+// until the next call. If the job has no label delay, hideNewestLabels returns params itself.
 func (s *stepper) hideNewestLabels(params *engine.Params) *engine.Params {
 	if !s.plan.hasLabelDelay() {
 		return params

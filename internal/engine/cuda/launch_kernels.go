@@ -421,7 +421,7 @@ func (l *launcher) backwardLayers(x *layerBuffers, all []engine.Layer, input, g 
 }
 
 // crossBackward computes the gradients of DCN's cross layers. These layers read the same input as the hidden layers. If the
-// argument asked is true, crossBack also adds their share to the gradient of that input.
+// argument asked is true, crossBackward also adds their share to the gradient of that input.
 func (l *launcher) crossBackward(c *engine.Cross, dz matrix, in int, asked bool) {
 	k, n := l.m.plan.Outputs, len(c.Layers)
 	x0, dx, dt := rowMajorMatrix(l.deep.acts[0].at, in), rowMajorMatrix(l.crossDX.at, in), rowMajorMatrix(l.crossDT.at, in)

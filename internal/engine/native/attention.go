@@ -125,8 +125,8 @@ const (
 
 // inParallel runs a task for all examples.
 func (s *attentionStepper) inParallel(task func(*goroutineScratch, int)) {
-	s.inner.runner.cores.ClaimOwnCore()
-	defer s.inner.runner.cores.ReleaseCore()
+	s.inner.runner.cores.Enter()
+	defer s.inner.runner.cores.Leave()
 	s.inner.runner.run((s.from.N+examplesPerTask-1)/examplesPerTask, len(s.from.IDs) < parallelIDs, task)
 }
 

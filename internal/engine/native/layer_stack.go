@@ -151,7 +151,7 @@ func (s *layerStack) addBiasAndNormGradients(st *stepper, l int) {
 		sums := v.sums[:len(v.units)]
 		clear(sums)
 		addRows(s.level, sums, g)
-		s.level.AddToSelectedColumns(dense[layer.Bias], sums, &v.of)
+		s.level.SpreadColumns(dense[layer.Bias], sums, &v.of)
 		return
 	}
 	addRows(s.level, dense[layer.Bias], g)

@@ -154,7 +154,7 @@ func (p *Page) serveImportance(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, err)
 		return
 	}
-	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (*quality.ColumnImportance, error) {
+	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (*quality.Matters, error) {
 		ctx, cancel := detachContext(r.Context(), fetchTimeout)
 		defer cancel()
 		return p.cfg.History.Matters(ctx, model)
@@ -217,9 +217,9 @@ func (p *Page) qualityCharts(ctx context.Context, model string) (*quality.Model,
 	}
 	c := p.histories.forModel(model)
 	return c.get("", historyTTL, func() (*quality.Model, error) {
-		var known *quality.GateRecords
+		var known *quality.Judged
 		if c.value != nil {
-			known = &c.value.GateRecords
+			known = &c.value.Judged
 		}
 		return fetchQualityChartData(ctx, p.cfg.History, model, job, known)
 	})
@@ -227,14 +227,14 @@ func (p *Page) qualityCharts(ctx context.Context, model string) (*quality.Model,
 
 // fetchQualityChartData fetches the entries of a model's history that are newer than those in the argument known, and adds the
 // job's current state. Both job and known may be nil.
-func fetchQualityChartData(ctx context.Context, c quality.Service, model string, job *jobs.Status, known *quality.GateRecords) (*quality.Model, error) {
+func fetchQualityChartData(ctx context.Context, c quality.Service, model string, job *jobs.Status, known *quality.Judged) (*quality.Model, error) {
 	ctx, cancel := detachContext(ctx, fetchTimeout)
 	defer cancel()
 	judged, err := quality.FetchGateRecords(ctx, c, model, known)
 	if err != nil {
 		return nil, err
 	}
-	m := &quality.Model{GateRecords: *judged, Now: quality.Now{At: time.Now().UnixMilli()}}
+	m := &quality.Model{Judged: *judged, Now: quality.Now{At: time.Now().UnixMilli()}}
 	if job == nil {
 		return m, nil
 	}

@@ -76,7 +76,7 @@ type Page struct {
 	versions    modelCaches[[]judge.VersionStatus]
 	histories   modelCaches[*quality.Model]
 	evaluations modelCaches[*quality.Evaluation]
-	importance  modelCaches[*quality.ColumnImportance]
+	importance  modelCaches[*quality.Matters]
 
 	evaluating sync.Mutex // allows one evaluation at a time, because each loads a version in the judge
 

@@ -30,7 +30,7 @@ type cluster struct {
 	members    []wire.Session
 	versions   []judge.VersionStatus
 	contenders []wire.Contender
-	judged     quality.GateRecords
+	judged     quality.Judged
 	err        error
 	evaluation *quality.Evaluation // evaluation to return; nil simulates a topic with too few rows
 	calls      map[string]int
@@ -57,20 +57,20 @@ func (c *cluster) Rivals(_ context.Context, model string) ([]wire.Contender, err
 	return c.contenders, c.err
 }
 
-func (c *cluster) Judged(_ context.Context, model string, _, _ int64) (*quality.GateRecords, error) {
+func (c *cluster) Judged(_ context.Context, model string, _, _ int64) (*quality.Judged, error) {
 	c.calls[quality.VerbJudged+model]++
 	judged := c.judged
 	return &judged, c.err
 }
 
-func (c *cluster) Learned(context.Context, string) (progress.LearningCurve, error) {
+func (c *cluster) Learned(context.Context, string) (progress.Curve, error) {
 	c.calls[quality.VerbLearned]++
-	return progress.LearningCurve{Windows: []progress.LossWindow{{Until: 900, Loss: 0.31, Constant: 0.62}}}, c.err
+	return progress.Curve{Windows: []progress.Window{{Until: 900, Loss: 0.31, Constant: 0.62}}}, c.err
 }
 
-func (c *cluster) Matters(_ context.Context, model string) (*quality.ColumnImportance, error) {
+func (c *cluster) Matters(_ context.Context, model string) (*quality.Matters, error) {
 	c.calls[quality.VerbMatters+model]++
-	return &quality.ColumnImportance{Version: 3, Importance: &attribution.Importance{Loss: "log_loss", Value: 0.4, Rows: 900, Columns: []attribution.Column{{Name: "city", Importance: 0.25}}}}, c.err
+	return &quality.Matters{Version: 3, Importance: &attribution.Importance{Loss: "log_loss", Value: 0.4, Rows: 900, Columns: []attribution.Column{{Name: "city", Importance: 0.25}}}}, c.err
 }
 
 func (c *cluster) Curves(_ context.Context, model string) (*quality.Evaluation, error) {
@@ -275,7 +275,7 @@ func TestCatchUpTime(t *testing.T) {
 func TestCharts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // use a fake clock, because cache entries expire with time
 		c := newCluster()
-		c.judged = quality.GateRecords{Model: "clicks", Versions: []quality.Version{{Number: 4, Examples: 800, Made: 1e12}}}
+		c.judged = quality.Judged{Model: "clicks", Versions: []quality.Version{{Number: 4, Examples: 800, Made: 1e12}}}
 		p := New(Config{Command: c, History: c})
 		for _, query := range []string{"", "?width=343&offset=60", "?width=-5&offset=99999999", "?width=x"} {
 			code, body := get(t, p, "/page/charts/clicks"+query, nil)

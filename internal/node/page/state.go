@@ -54,7 +54,7 @@ type Model struct {
 	// Served is the mean loss of the served predictions, next to that of the constant baseline.
 	Served *ServedLoss `json:"served,omitempty"`
 	// Alerts takes the place of the losses for a job without a label.
-	Alerts *progress.AlertSummary `json:"alerts,omitempty"`
+	Alerts *progress.Alerts `json:"alerts,omitempty"`
 	// The field Live is the champion's loss on the newest rows. The field Learns is the progressive validation loss of
 	// the model in training.
 	Live     *Losses `json:"live,omitempty"`

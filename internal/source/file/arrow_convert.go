@@ -113,7 +113,7 @@ type sourceColumn struct {
 // chooseOutputColumns chooses the output name and type of each column in schema. The warnings report renamed and omitted
 // columns.
 func chooseOutputColumns(name string, schema *arrow.Schema, opts *Options) (cols []sourceColumn, warnings []string, err error) {
-	described := map[string]DeclaredColumnType{}
+	described := map[string]ColumnType{}
 	names := make([]string, schema.NumFields())
 	for i, f := range schema.Fields() {
 		names[i] = f.Name
@@ -177,7 +177,7 @@ func convertible(from, to arrow.DataType, declared bool) bool {
 	return a > 0 && b > 0 && (declared || a == b || a == 2 && b == 3)
 }
 
-func unknownColumnError(name string, c DeclaredColumnType, names []string) error {
+func unknownColumnError(name string, c ColumnType, names []string) error {
 	remedy := "the columns are " + shorten(strings.Join(names, ", "))
 	if near := tidemill.Nearest(c.Name, names); near != "" {
 		remedy = fmt.Sprintf("did you mean %q?", near)

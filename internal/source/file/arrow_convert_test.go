@@ -88,7 +88,7 @@ func TestForeignTypes(t *testing.T) {
 
 // Declared column types also apply to formats that store their own types.
 func TestDescribedTypes(t *testing.T) {
-	described := []DeclaredColumnType{{Name: "price", Type: arrow.BinaryTypes.String}, {Name: "n", Type: arrow.PrimitiveTypes.Float64}, {Name: "map"}, {Name: "view", Type: arrow.BinaryTypes.String}}
+	described := []ColumnType{{Name: "price", Type: arrow.BinaryTypes.String}, {Name: "n", Type: arrow.PrimitiveTypes.Float64}, {Name: "map"}, {Name: "view", Type: arrow.BinaryTypes.String}}
 	rs, err := OpenRows("x.arrow", bytes.NewReader(foreign(t)), Options{Mem: checked(t), Columns: described})
 	if err != nil {
 		t.Fatal(err)
@@ -100,7 +100,7 @@ func TestDescribedTypes(t *testing.T) {
 	if got, err := all(rs, 10); err != nil || !strings.Contains(got[0], "|12.34|") {
 		t.Errorf("%q, %v", got, err)
 	}
-	described = append(described, DeclaredColumnType{Name: "prize", Type: arrow.PrimitiveTypes.Int64, Place: tidemill.Place{File: "types", Line: 5}})
+	described = append(described, ColumnType{Name: "prize", Type: arrow.PrimitiveTypes.Int64, Place: tidemill.Place{File: "types", Line: 5}})
 	if _, err := OpenRows("x.arrow", bytes.NewReader(foreign(t)), Options{Columns: described}); err == nil || !strings.Contains(err.Error(), `types:5: x.arrow has no column "prize" (did you mean "price"?)`) {
 		t.Errorf("%v", err)
 	}

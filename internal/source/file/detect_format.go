@@ -51,8 +51,8 @@ type Column struct {
 	Note    string   `json:"note,omitempty"` // remark on how the values are interpreted
 }
 
-// DeclaredColumnType is a column whose type the user has declared.
-type DeclaredColumnType struct {
+// ColumnType is a column whose type the user has declared.
+type ColumnType struct {
 	Name  string
 	Type  arrow.DataType // declared type; nil omits the column
 	Place tidemill.Place // position of the declaration, for error messages
@@ -252,7 +252,7 @@ func areKnownColumnNames(fields []string, opts *Options) bool {
 	for _, f := range fields {
 		f, _ = known.Find(strings.TrimSpace(f))
 		_, typed := opts.Types[f]
-		described := slices.ContainsFunc(opts.Columns, func(c DeclaredColumnType) bool { return c.Name == f })
+		described := slices.ContainsFunc(opts.Columns, func(c ColumnType) bool { return c.Name == f })
 		if !typed && !described && (opts.Schema == nil || !opts.Schema.HasField(f)) {
 			return false
 		}
@@ -433,7 +433,7 @@ func (d *Detection) inferColumnTypes(name string, text []byte, opts *Options) er
 }
 
 func (d *Detection) columns(name string, in *typeInference, opts *Options) error {
-	described := map[string]DeclaredColumnType{}
+	described := map[string]ColumnType{}
 	for _, c := range opts.Columns {
 		described[c.Name] = c
 		if !slices.Contains(in.names, c.Name) {

@@ -133,7 +133,7 @@ func TestText(t *testing.T) {
 		{name: "a.jsonl", in: `{"a":1,"b":"x\u00fcy","t":"2024-01-02T03:04:05.5Z","l":[1,2],"s":["p","q"]}` + "\n\n" + `{"a":2.5,"c":true,"b":null,"l":[]}` + "\n",
 			schema: "a:float64 b:utf8 t:timestamp[us, tz=UTC] l:list<item: int64, nullable> s:list<item: utf8, nullable> c:bool",
 			rows:   []string{`0: 1|xüy|2024-01-02T03:04:05.5Z|[1,2]|["p","q"]|(null)`, `1: 2.5|(null)|(null)|[]|(null)|true`}},
-		{name: "nested.jsonl", in: `{"u":{"id":7,"home":{"zip":"01067"}},"n":1,"tags":[{"x":1}]}` + "\n" + `{"n":2,"u":{}}` + "\n", opts: Options{Columns: []DeclaredColumnType{{Name: "tags"}}},
+		{name: "nested.jsonl", in: `{"u":{"id":7,"home":{"zip":"01067"}},"n":1,"tags":[{"x":1}]}` + "\n" + `{"n":2,"u":{}}` + "\n", opts: Options{Columns: []ColumnType{{Name: "tags"}}},
 			schema: "u.id:int64 u.home.zip:utf8 n:int64", rows: []string{"0: 7|01067|1", "1: (null)|(null)|2"}},
 		{name: "nothing.jsonl", in: `{"a":"","b":1}` + "\n" + `{"a":null,"b":2}` + "\n" + `{"b":3,"a":7}` + "\n", schema: "a:int64 b:int64", rows: []string{"0: (null)|1", "1: (null)|2", "2: 7|3"}},
 		{name: "dates.jsonl", in: `{"a":"01/02/2026","b":"03/15/2026","c":"31.12.2026 06:00"}` + "\n" + `{"a":"02/02/2026","b":"3/1/2026","c":"01.12.2026 07:00"}` + "\n", schema: "a:utf8 b:timestamp[us, tz=UTC] c:timestamp[us, tz=UTC]",

@@ -71,7 +71,7 @@ type Options struct {
 	// Decimal is the decimal mark in CSV and TSV files, a point or a comma; 0 infers it for each column.
 	Decimal byte
 	// Dates is the order of day and month in CSV and TSV files; "" infers it for each column.
-	Dates DateOrder
+	Dates Order
 	// FillShort fills the missing trailing fields of a CSV or TSV row with nulls, because some programs drop trailing
 	// separators. Without it, such a row is malformed.
 	FillShort bool
@@ -95,7 +95,7 @@ type Options struct {
 	Names []string
 	// Columns lists the columns that the user has declared. They take precedence over Types. Each must exist in the
 	// file, except in JSON, where a column may first appear in later rows.
-	Columns []DeclaredColumnType
+	Columns []ColumnType
 	// MixedTimesAsText reads a column as text if some of its times state their offset from UTC and others do not. Only a
 	// reader that knows the zone can interpret them.
 	MixedTimesAsText bool
@@ -118,21 +118,21 @@ type Options struct {
 	MaxMemory int64
 	// Parquet opens Parquet files; nil means that this program does not read them. See
 	// package file/parquet.
-	Parquet RandomAccessOpener
+	Parquet Opener
 	// Workbook reads Excel workbooks; nil means that this program does not support them. Sheet names the sheet to read;
 	// "" selects the first one that contains a table.
 	Workbook WorkbookReader
 	Sheet    string
 	// Spool, if set, keeps the rows of a text or Parquet file, so that opening the file again does not parse it again.
-	Spool *ParsedRowSpool
+	Spool *Spool
 	// Mem allocates the arrays that Arrow builds; nil means the Go heap.
 	Mem memory.Allocator
 
-	stored map[string]bool // the columns in Types that have their type from AddTopicTypes
+	stored map[string]bool // the columns in Types that have their type from Continue
 }
 
-// RandomAccessOpener opens a file in a format that needs random access. name is used in messages.
-type RandomAccessOpener func(name string, r io.ReaderAt, size int64, opts Options) (Rows, error)
+// Opener opens a file in a format that needs random access. name is used in messages.
+type Opener func(name string, r io.ReaderAt, size int64, opts Options) (Rows, error)
 
 // BadRow is a malformed row that was skipped.
 type BadRow struct {
@@ -161,9 +161,9 @@ type Rows interface {
 	Close() error
 }
 
-// AddTopicTypes adds the types of a topic's columns to Types. These may have been inferred from other rows, so a value that
+// Continue adds the types of a topic's columns to Types. These may have been inferred from other rows, so a value that
 // they would alter is refused.
-func (o *Options) AddTopicTypes(topic *arrow.Schema) {
+func (o *Options) Continue(topic *arrow.Schema) {
 	types := make(map[string]arrow.DataType, topic.NumFields())
 	o.stored = make(map[string]bool, topic.NumFields())
 	for _, f := range topic.Fields() {
@@ -176,7 +176,7 @@ func (o *Options) AddTopicTypes(topic *arrow.Schema) {
 // hasDeclaredType reports whether the user has chosen the type of a column.
 func (o *Options) hasDeclaredType(name string) bool {
 	if o.stored[name] {
-		return slices.ContainsFunc(o.Columns, func(c DeclaredColumnType) bool { return c.Name == name && c.Type != nil })
+		return slices.ContainsFunc(o.Columns, func(c ColumnType) bool { return c.Name == name && c.Type != nil })
 	}
 	return o.specifiedType(name) != nil
 }

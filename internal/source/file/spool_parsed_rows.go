@@ -17,13 +17,13 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// A ParsedRowSpool keeps the parsed rows of text and Parquet files in a temporary file, for commands that check a file before they use it.
+// A Spool keeps the parsed rows of text and Parquet files in a temporary file, for commands that check a file before they use it.
 // OpenRows returns the kept rows instead of parsing a file again, if the file is unchanged and is read with the same
 // settings. The rows are the same either way.
 //
 // A Spool takes at most an eighth of the free space in the directory for temporary files. It keeps no file that exceeds
 // this, has a malformed row or widens a column. The zero value is ready to use, and safe for concurrent use.
-type ParsedRowSpool struct {
+type Spool struct {
 	mu    sync.Mutex
 	file  *os.File // nil before the first write
 	size  int64
@@ -80,7 +80,7 @@ func (s spoolSettings) givesSameRows(other spoolSettings) bool {
 }
 
 // Close deletes the temporary file. Rows that were opened with the Spool must be closed first.
-func (s *ParsedRowSpool) Close() {
+func (s *Spool) Close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.file != nil {
@@ -98,7 +98,7 @@ type spoolSession struct {
 }
 
 // openSession returns the use of s by a reader of the named file. s may be nil, and info is nil unless the file is regular.
-func (s *ParsedRowSpool) openSession(name string, info fs.FileInfo, now spoolSettings, mem memory.Allocator) spoolSession {
+func (s *Spool) openSession(name string, info fs.FileInfo, now spoolSettings, mem memory.Allocator) spoolSession {
 	if s == nil || info == nil {
 		return spoolSession{}
 	}
@@ -140,7 +140,7 @@ func isFileUnchanged(before, now fs.FileInfo) bool {
 }
 
 // write appends data to the temporary file, and returns its offset. After a failure the Spool keeps nothing more.
-func (s *ParsedRowSpool) write(data []byte) (at int64, ok bool) {
+func (s *Spool) write(data []byte) (at int64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.size+int64(len(data)) > s.limit || s.create() != nil {
@@ -157,7 +157,7 @@ func (s *ParsedRowSpool) write(data []byte) (at int64, ok bool) {
 }
 
 // create creates the temporary file unless it exists. The file has no name, so that it ends with the process.
-func (s *ParsedRowSpool) create() error {
+func (s *Spool) create() error {
 	if s.file != nil {
 		return nil
 	}
@@ -175,7 +175,7 @@ func (s *ParsedRowSpool) create() error {
 // spoolWriter writes the chunks of one file to a Spool.
 type spoolWriter struct {
 	spooledFile
-	spool *ParsedRowSpool
+	spool *Spool
 	name  string
 	buf   []byte
 }

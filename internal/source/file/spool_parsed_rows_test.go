@@ -84,7 +84,7 @@ func TestSpool(t *testing.T) {
 			if c.noDirectory {
 				t.Setenv("TMPDIR", filepath.Join(temporary, "absent"))
 			}
-			spool := &ParsedRowSpool{limit: c.limit}
+			spool := &Spool{limit: c.limit}
 			defer spool.Close()
 			c.first.Spool, c.first.Mem, c.second.Mem = spool, checked(t), checked(t)
 			pass(t, path, c.first, 300)

@@ -191,7 +191,7 @@ func (t *textRows) widenColumnType(f *recordError) bool {
 		return false
 	}
 	name := t.schema.Field(i).Name
-	if name == t.opts.Key || slices.ContainsFunc(t.opts.Columns, func(c DeclaredColumnType) bool { return c.Name == name }) {
+	if name == t.opts.Key || slices.ContainsFunc(t.opts.Columns, func(c ColumnType) bool { return c.Name == name }) {
 		return false
 	}
 	was, how := t.cols[i], t.how[name]

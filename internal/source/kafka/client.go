@@ -317,7 +317,7 @@ func (c *client) compacted(ctx context.Context, topic string) (bool, error) {
 }
 
 // createTopic creates a topic, and succeeds if it already exists. Managed Kafka services restrict some settings. If the
-// brokers refuse the configuration, create retries without the settings named in optional.
+// brokers refuse the configuration, createTopic retries without the settings named in optional.
 func (c *client) createTopic(ctx context.Context, topic string, partitions int, configs map[string]string, optional ...string) error {
 	err := c.tryCreateTopic(ctx, topic, partitions, configs)
 	if errors.Is(err, kerr.InvalidConfig) || errors.Is(err, kerr.PolicyViolation) || errors.Is(err, kerr.InvalidRequest) {

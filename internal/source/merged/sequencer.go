@@ -42,12 +42,12 @@ const (
 type Config struct {
 	order.MergeConfig
 	// Clock reads the rows' event times; nil orders the rows only by the time at which they were written.
-	Clock *feature.EventTimeReader
+	Clock *feature.Clock
 	// Hold is how long a new row that belongs to no source.Write waits for earlier rows to arrive in other partitions.
 	// The rows of a Write wait until all of them have arrived.
 	Hold time.Duration
 	// Cache receives the rows that the Sequencer reads; it may be nil.
-	Cache *RowCache
+	Cache *Cache
 }
 
 // ConfigForJob returns the Config by which a job merges a topic of this schema.
@@ -240,7 +240,7 @@ func (s *Sequencer) Close() {
 
 // SequencerResult is a result of Sequencer.Next.
 type SequencerResult struct {
-	Picks order.EncodedOrder
+	Picks order.Picks
 	Rows  int64 // number of offsets in Picks
 	// Arrived is the time at which the Sequencer received the oldest of the rows.
 	Arrived time.Time

@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// A ShareIterator iterates over the rows that an order.LaneShare selects from a span of the merged log, in the order of that log. It
+// A ShareIterator iterates over the rows that an order.Share selects from a span of the merged log, in the order of that log. It
 // is not safe for concurrent use.
 type ShareIterator struct {
 	// Slices lets Next end a batch early, if it can then return rows of one partition without copying them.
@@ -19,7 +19,7 @@ type ShareIterator struct {
 	// Columns selects the columns that the caller reads. A batch that is not copied has all columns.
 	Columns rows.Columns
 
-	share order.LaneShare
+	share order.Share
 	parts []partitionCursor
 	left  int64 // number of offsets in the share that Next has not yet returned
 	// These fields hold the ShareIterator's position in the span:
@@ -27,7 +27,7 @@ type ShareIterator struct {
 	//   - partition: the partition of the current entry
 	//   - pending: the number of offsets left in the current entry
 	//   - inRound: the number of ranks passed in the current round
-	picks            order.EncodedOrder
+	picks            order.Picks
 	partition        int
 	pending, inRound int64
 
@@ -37,8 +37,8 @@ type ShareIterator struct {
 }
 
 // newShareIterator returns a ShareIterator that has no batches yet.
-func newShareIterator(span order.Span, share order.LaneShare) *ShareIterator {
-	v := &ShareIterator{share: share, picks: span.Picks, parts: make([]partitionCursor, len(span.From)), left: share.CountInSpan(span)}
+func newShareIterator(span order.Span, share order.Share) *ShareIterator {
+	v := &ShareIterator{share: share, picks: span.Picks, parts: make([]partitionCursor, len(span.From)), left: share.Of(span)}
 	for p, first := range span.From {
 		v.parts[p].next = first
 	}

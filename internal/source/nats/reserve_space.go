@@ -33,7 +33,7 @@ func (s *Stream) initialReservationBytes(ctx context.Context, partitions int64) 
 }
 
 // ReleaseReservedBytes releases about the given number of bytes of unused reservations, or all of them if there are fewer. Each
-// partition gives up the same fraction. Settle reports whether any reservation was reduced.
+// partition gives up the same fraction. ReleaseReservedBytes reports whether any reservation was reduced.
 func (s *Stream) ReleaseReservedBytes(ctx context.Context, bytes int64) (bool, error) {
 	parts, err := s.PartitionUsage(ctx)
 	if err != nil {

@@ -31,8 +31,8 @@ type Config struct {
 	// Rivals returns the lineage of each rival job, by its name.
 	Rivals func() map[string]string
 	// Requests returns the counts of the model's requests, or nil if it has none. Presence reads those of its topic.
-	Requests func(context.Context) *skew.RequestStats
-	Presence func(context.Context) (*skew.ColumnPresence, error)
+	Requests func(context.Context) *skew.Requests
+	Presence func(context.Context) (*skew.Presence, error)
 }
 
 // Driver feeds a gate.Line. It belongs to one goroutine.

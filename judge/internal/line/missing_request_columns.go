@@ -17,9 +17,9 @@ import (
 // requestColumnState holds what the policy knows about the columns of the model's requests.
 type requestColumnState struct {
 	began    time.Time // when the policy started
-	counts   *skew.RequestStats
+	counts   *skew.Requests
 	counted  time.Time // when counts was read
-	topic    *skew.ColumnPresence
+	topic    *skew.Presence
 	measured time.Time // when topic was read
 	notices  []wire.Notice
 }

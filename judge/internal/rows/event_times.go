@@ -8,7 +8,7 @@ import (
 )
 
 // EventTimes returns the event time of each row of b in Unix milliseconds, or feature.NoTime. It is empty if the job has no time column.
-func (r *Reader) EventTimes(b tidemill.Batch) []int64 { return r.plan.RowEventTimes(nil, b.Rows) }
+func (r *Reader) EventTimes(b tidemill.Batch) []int64 { return r.plan.Times(nil, b.Rows) }
 
 // ReadTimes returns the event times of the rows in one range per partition, as far as the topic still has them. It computes no windows.
 func (r *Reader) ReadTimes(ctx context.Context, ranges []tidemill.Range) ([]int64, error) {

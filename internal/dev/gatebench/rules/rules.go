@@ -29,7 +29,7 @@ var rules = []rule{
 	{"Veto", "delay-bursts", "delayed_loss.go", "if !e.Early && unit > 0 {", "if false {"},
 	{"Veto over two delays", "delay-prices", "delayed_loss.go", "return sum > 0", "return sum > 1e300"},
 	{"Veto after the backlog", "backlog-delay", "delayed_loss.go", "l.s.Delayed.Veto && m.Newest", "false && m.Newest"},
-	{"History", "backfill", "line.go", "l.holdBack(e)", ""},
+	{"History", "backfill", "line.go", "l.handleBackfill(e)", ""},
 	{"Stuck labels", "outage", "stuck_labels.go", "leastChanges = 40", "leastChanges = 1 << 60"},
 	{"Expected runs", "weekend", "stuck_labels.go", "case b.Surprise >= b.Usual:", "case true:"},
 	{"Recurring runs", "waves", "stuck_labels.go", "b.Run /= 2", "b.Run = 0"},

@@ -148,7 +148,7 @@ var mutants = []mutant{
 	}
 	taken.Below`}}, nil, false},
 	{"savepoint of what was collected", []edit{{"internal/snapshot/savepoint.go",
-		`	if err := stillWhole(ctx, b, m); err != nil {`, `	if err := stillWhole(ctx, b, m); err != nil && false {`}}, nil, false},
+		`	if err := checkSnapshotStillExists(ctx, b, m); err != nil {`, `	if err := checkSnapshotStillExists(ctx, b, m); err != nil && false {`}}, nil, false},
 	{"base of the newest layer alone", []edit{{"internal/snapshot/table_writer.go",
 		`	for _, b := range base {`, `	for _, b := range base[max(0, len(base)-1):] {`}}, nil, false},
 	{"job taken up unconfirmed", []edit{{"internal/dev/sim/trainer.go",
@@ -156,7 +156,7 @@ var mutants = []mutant{
 	{"insert on pull", []edit{{"ps/table.go",
 		`		t.layout.Init.Fill(dst, t.seed, t.name, id, 0)
 		return`, `		t.layout.Init.Fill(dst, t.seed, t.name, id, 0)
-		t.add(id, t.initial(id, 0))
+		t.add(id, t.initialRow(id, 0))
 		return`}}, nil, true},
 	{"deposed run stays deposed", []edit{{"trainer/leadership.go",
 		`	if !r.deposed && l.seen`, `	if r.deposed || l.seen`}}, nil, true},
@@ -187,7 +187,7 @@ var mutants = []mutant{
 	{"lanes keep their epochs when the topic grows", []edit{{"trainer/core/lanes.go",
 		`		c.asg.Partitions[lane].Epoch = c.asg.Seq + 1`, `		_ = lane`}}, nil, false},
 	{"second partition is not merged", []edit{{"trainer/core/planned_changes.go",
-		`order.FirstLanes(&c.asg) != nil {`, `len(order.FirstLanes(&c.asg)) < 0 {`}}, nil, false},
+		`order.InitialLaneOffsets(&c.asg) != nil {`, `len(order.InitialLaneOffsets(&c.asg)) < 0 {`}}, nil, false},
 	{"gate: publishes without evidence", []edit{
 		{"judge/gate/line.go", `tidemill.Published, why, l.evidence(Passed))`, `tidemill.Published, why, nil)`},
 		// A takeover replaces one check of the evidence, and would panic on an empty list.

@@ -116,9 +116,9 @@ func TestSecondPassComesFromTheSpool(t *testing.T) {
 	if err := os.WriteFile(name, written(t, n), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	spool := new(file.ParsedRowSpool)
+	spool := new(file.Spool)
 	defer spool.Close()
-	pass := func(columns ...file.DeclaredColumnType) (rows string, bytesAfterOpen int64) {
+	pass := func(columns ...file.ColumnType) (rows string, bytesAfterOpen int64) {
 		f, err := os.Open(name)
 		if err != nil {
 			t.Fatal(err)
@@ -145,7 +145,7 @@ func TestSecondPassComesFromTheSpool(t *testing.T) {
 	if second, again := pass(); second != first || read == 0 || again != 0 {
 		t.Errorf("the passes read %d and %d bytes; their rows are equal: %t", read, again, second == first)
 	}
-	if fewer, again := pass(file.DeclaredColumnType{Name: "name"}); strings.Contains(fewer, `"x"`) || again == 0 {
+	if fewer, again := pass(file.ColumnType{Name: "name"}); strings.Contains(fewer, `"x"`) || again == 0 {
 		t.Errorf("a pass without the column name read %d bytes, and has %d bytes of rows", again, len(fewer))
 	}
 }
