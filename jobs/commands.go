@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/quality"
+	"github.com/tidemill/tidemill/internal/history"
 )
 
 // The verbs of Command. A node accepts a verb only if it has an entry in internal/node/authorization_table.go. Do not add verbs: a
@@ -44,7 +44,7 @@ const (
 // Deprecated: Nodes no longer use it, and it returns false for verbs that are added later.
 func Reads(verb string) bool {
 	switch verb {
-	case VerbJobs, VerbJob, VerbSpec, VerbMembers, VerbVersions, VerbExplain, VerbRivals, VerbEvents, VerbSavepoints, quality.VerbJudged, quality.VerbMatters, quality.VerbLearned:
+	case VerbJobs, VerbJob, VerbSpec, VerbMembers, VerbVersions, VerbExplain, VerbRivals, VerbEvents, VerbSavepoints, history.VerbJudged, history.VerbMatters, history.VerbLearned:
 		return true
 	}
 	return false
@@ -97,9 +97,9 @@ func (svc *Service) dispatchCommand(ctx context.Context, job, verb string, args 
 		return svc.Savepoints(ctx, job)
 	case VerbDeleteSavepoint:
 		return svc.DeleteSavepoint(ctx, job, args["label"])
-	case quality.VerbLearned:
+	case history.VerbLearned:
 		return svc.LearningCurve(ctx, job)
-	case VerbVersions, VerbExplain, VerbRivals, VerbPromote, VerbRollback, quality.VerbJudged, quality.VerbMatters:
+	case VerbVersions, VerbExplain, VerbRivals, VerbPromote, VerbRollback, history.VerbJudged, history.VerbMatters:
 		return svc.runJudgeCommand(ctx, verb, args)
 	}
 	return nil, tidemill.Invalid("unknown command %q", "", verb)

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/progress"
-	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
@@ -19,17 +19,17 @@ func (svc *Service) LearningCurve(ctx context.Context, job string) (progress.Cur
 }
 
 // Now converts a job's status into a sample for the model's history.
-func Now(j *Status) quality.Now {
-	n := quality.Now{At: time.Now().UnixMilli(), Examples: j.Examples, Served: j.Served, Alerts: j.Alerts}
+func Now(j *Status) history.Now {
+	n := history.Now{At: time.Now().UnixMilli(), Examples: j.Examples, Served: j.Served, Alerts: j.Alerts}
 	for _, rows := range j.Behind {
 		n.Behind += rows
 	}
 	if j.Live != nil {
-		n.Live = &quality.Losses{Version: j.Live.Version, Rows: j.Live.Rows, Loss: j.Live.Loss, Constant: j.Live.Constant}
+		n.Live = &history.Losses{Version: j.Live.Version, Rows: j.Live.Rows, Loss: j.Live.Loss, Constant: j.Live.Constant}
 	}
 	for _, d := range j.Notices {
 		if d.Kind == wire.NoticeDrift || d.Column != "" && d.Kind != wire.NoticeNumber && !d.OfInputs() {
-			n.Drift = append(n.Drift, quality.Drift{Column: d.Column, What: d.What})
+			n.Drift = append(n.Drift, history.Drift{Column: d.Column, What: d.What})
 		}
 	}
 	return n

@@ -8,8 +8,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/evalmetrics"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/progress"
-	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/judge/gate"
@@ -17,7 +17,7 @@ import (
 
 // History returns a model's versions, served losses and changes of champion. For incremental fetching, it omits the
 // versions with numbers ≤ after, except for the newest one, and the champion records with numbers ≤ since.
-func (j *Judge) History(ctx context.Context, model string, after, since int64) (*quality.Judged, error) {
+func (j *Judge) History(ctx context.Context, model string, after, since int64) (*history.Judged, error) {
 	numbers, err := j.versionsAfter(ctx, model, after)
 	if err != nil {
 		return nil, err
@@ -26,11 +26,11 @@ func (j *Judge) History(ctx context.Context, model string, after, since int64) (
 	if err != nil {
 		return nil, err
 	}
-	h := &quality.Judged{Model: model, Versions: []quality.Version{}, Served: []quality.Served{}, Changes: nonRoutineRecords(records, first)}
+	h := &history.Judged{Model: model, Versions: []history.Version{}, Served: []history.Served{}, Changes: nonRoutineRecords(records, first)}
 	if len(records) > 0 {
 		h.Seq = records[len(records)-1].Seq
 	}
-	numbers = numbers[max(0, len(numbers)-quality.MostVersions):]
+	numbers = numbers[max(0, len(numbers)-history.MostVersions):]
 	decided := map[int64]int64{} // for each version, the time from which its decisions are read, in Unix microseconds
 	for i, n := range numbers {
 		if n <= after && i < len(numbers)-1 { // the newest version is always read, because it supplies the label's description
@@ -45,7 +45,7 @@ func (j *Judge) History(ctx context.Context, model string, after, since int64) (
 		}
 		h.Versions = append(h.Versions, qualityPointOf(m))
 		l := m.Spec.Label
-		h.Label = quality.Label{Column: l.Column, Type: progress.LabelKind(&m.Spec), Positive: evalmetrics.Positive(l)}
+		h.Label = history.Label{Column: l.Column, Type: progress.LabelKind(&m.Spec), Positive: evalmetrics.Positive(l)}
 		decided[n] = 0
 	}
 	if len(h.Versions) > 0 {
@@ -67,14 +67,14 @@ func (j *Judge) History(ctx context.Context, model string, after, since int64) (
 			}
 		}
 	}
-	slices.SortFunc(h.Served, func(a, b quality.Served) int { return cmp.Compare(a.At, b.At) })
+	slices.SortFunc(h.Served, func(a, b history.Served) int { return cmp.Compare(a.At, b.At) })
 	return h, nil
 }
 
 // qualityPointOf returns a version's entry in the history.
-func qualityPointOf(m *snapshot.VersionManifest) quality.Version {
+func qualityPointOf(m *snapshot.VersionManifest) history.Version {
 	v := &m.Version
-	out := quality.Version{Number: v.Number, Examples: v.Examples, Made: v.Created.UnixMilli(), Watermark: v.Watermark, Outside: v.Outside()}
+	out := history.Version{Number: v.Number, Examples: v.Examples, Made: v.Created.UnixMilli(), Watermark: v.Watermark, Outside: v.Outside()}
 	if v.Ready != nil {
 		topic := m.Spec.Stream.Topic
 		out.Missed = max(0, v.Ready.Rows()-v.Cut.OfTopic(topic, topic, v.Origins).Rows())
@@ -82,11 +82,11 @@ func qualityPointOf(m *snapshot.VersionManifest) quality.Version {
 	return out
 }
 
-func servedLossesOf(d *tidemill.Decision) []quality.Served {
+func servedLossesOf(d *tidemill.Decision) []history.Served {
 	for _, c := range d.Evidence {
 		v := c.Values
-		if c.Name == quality.CheckServed {
-			return []quality.Served{{At: d.At.UnixMicro(), Losses: quality.Losses{Version: int64(v["version"]), Rows: int64(v["rows"]), Loss: v["loss"], Constant: v["constant_loss"]}}}
+		if c.Name == history.CheckServed {
+			return []history.Served{{At: d.At.UnixMicro(), Losses: history.Losses{Version: int64(v["version"]), Rows: int64(v["rows"]), Loss: v["loss"], Constant: v["constant_loss"]}}}
 		}
 	}
 	return nil
@@ -107,7 +107,7 @@ func (j *Judge) versionsAfter(ctx context.Context, model string, after int64) ([
 // championRecordsSince reads consecutive champion records from the given number on, without searching for the last one.
 // It returns none if the first record is gone, or too many follow it.
 func championRecordsSince(ctx context.Context, c *snapshot.Chain, after int64) (out []tidemill.Champion, err error) {
-	for n := after; n > 0 && len(out) <= quality.MostChanges; n++ {
+	for n := after; n > 0 && len(out) <= history.MostChanges; n++ {
 		rec, err := registry.ReadChampion(ctx, c, n)
 		switch {
 		case errors.Is(err, tidemill.ErrNotFound):
@@ -136,7 +136,7 @@ func (j *Judge) championRecords(ctx context.Context, model string, after int64) 
 	if err != nil {
 		return nil, false, err
 	}
-	for n > 0 && len(out) < 2*quality.MostChanges && (len(out) == 0 || out[len(out)-1].Seq > after) {
+	for n > 0 && len(out) < 2*history.MostChanges && (len(out) == 0 || out[len(out)-1].Seq > after) {
 		rec, err := registry.ReadChampion(ctx, c, n)
 		switch {
 		case errors.Is(err, tidemill.ErrNotFound): // older records were deleted
@@ -158,8 +158,8 @@ func (j *Judge) championRecords(ctx context.Context, model string, after int64) 
 }
 
 // nonRoutineRecords returns the champion records other than those in which a version simply succeeds its predecessor.
-func nonRoutineRecords(records []tidemill.Champion, first bool) []quality.Change {
-	out := []quality.Change{}
+func nonRoutineRecords(records []tidemill.Champion, first bool) []history.Change {
+	out := []history.Change{}
 	for i, c := range records {
 		if i == 0 && !first {
 			continue
@@ -173,7 +173,7 @@ func nonRoutineRecords(records []tidemill.Champion, first bool) []quality.Change
 		if next || gate.ContinuesRival(&c) {
 			continue
 		}
-		t := quality.Change{Seq: c.Seq, At: c.At.UnixMilli(), Version: c.Version, By: c.By, Why: c.Why}
+		t := history.Change{Seq: c.Seq, At: c.At.UnixMilli(), Version: c.Version, By: c.By, Why: c.Why}
 		if constant {
 			t.Version = 0
 		}

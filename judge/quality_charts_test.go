@@ -9,21 +9,21 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/predict/predicttest"
-	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source/mem"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// asked adapts a judge to quality.FetchGateRecords, which calls only Judged.
+// asked adapts a judge to history.FetchGateRecords, which calls only Judged.
 type asked struct {
-	quality.Service
+	history.Service
 	j *Judge
 }
 
-func (a asked) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*quality.Judged, error) {
+func (a asked) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*history.Judged, error) {
 	return a.j.History(ctx, model, versionsAfter, changesAfter)
 }
 
@@ -36,7 +36,7 @@ func TestHistory(t *testing.T) {
 		truth := opinion(t, 1)
 		j, stop := w.judges("a", nil)
 		defer stop()
-		var known *quality.Judged
+		var known *history.Judged
 		cut := tidemill.Cut{0}
 		for n := int64(1); n <= 30; n++ {
 			w.append(0, labelled(t, predicttest.Rows(300, uint64(n)), truth))
@@ -55,13 +55,13 @@ func TestHistory(t *testing.T) {
 			}
 			if n%9 == 0 {
 				var err error
-				known, err = quality.FetchGateRecords(t.Context(), asked{j: j}, "m", known)
+				known, err = history.FetchGateRecords(t.Context(), asked{j: j}, "m", known)
 				must(t, err)
 			}
 		}
-		known, err := quality.FetchGateRecords(t.Context(), asked{j: j}, "m", known)
+		known, err := history.FetchGateRecords(t.Context(), asked{j: j}, "m", known)
 		must(t, err)
-		whole, err := quality.FetchGateRecords(t.Context(), asked{j: j}, "m", nil)
+		whole, err := history.FetchGateRecords(t.Context(), asked{j: j}, "m", nil)
 		must(t, err)
 		if len(whole.Versions) != 30 || !reflect.DeepEqual(known, whole) {
 			t.Fatalf("piece by piece\n%+v\nat once\n%+v", known, whole)
@@ -100,7 +100,7 @@ func TestMatters(t *testing.T) {
 	}
 	j, stop := w.judges("a", nil)
 	defer stop()
-	ask := func() (*quality.Matters, error) { return j.Importance(t.Context(), "m") }
+	ask := func() (*history.Matters, error) { return j.Importance(t.Context(), "m") }
 	must(t, snapshot.WriteVersion(t.Context(), w.b, lined(t, 2, tidemill.Cut{800, 800}, tidemill.Cut{900, 900})))
 	if _, err := ask(); !errors.Is(err, tidemill.ErrNotFound) {
 		t.Errorf("with 200 rows after the only version: %v", err)

@@ -11,8 +11,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/follow"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/jobrecord"
-	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -273,7 +273,7 @@ const (
 // Answers reports whether Judge.Answer handles a verb.
 func Answers(verb string) bool {
 	switch verb {
-	case VerbVersions, VerbExplain, VerbRivals, VerbPromote, VerbRollback, VerbLabel, quality.VerbJudged, quality.VerbMatters:
+	case VerbVersions, VerbExplain, VerbRivals, VerbPromote, VerbRollback, VerbLabel, history.VerbJudged, history.VerbMatters:
 		return true
 	}
 	return false
@@ -294,11 +294,11 @@ func (j *Judge) Answer(ctx context.Context, verb string, args map[string]string)
 		return j.Explain(ctx, model, version)
 	case VerbRivals:
 		return j.Contenders(ctx, model)
-	case quality.VerbJudged:
+	case history.VerbJudged:
 		after, _ := strconv.ParseInt(args["versions_after"], 10, 64) // an empty argument selects all versions
 		since, _ := strconv.ParseInt(args["changes_after"], 10, 64)
 		return j.History(ctx, model, after, since)
-	case quality.VerbMatters:
+	case history.VerbMatters:
 		return j.Importance(ctx, model)
 	case VerbPromote:
 		return j.ByHand(ctx, Order{gate.KindPromote, model, version, args["by"], args["why"]})

@@ -13,9 +13,9 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/chart"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/numtext"
-	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/spec"
@@ -172,7 +172,7 @@ func (n *liveNode) lastValues(model string, want map[string]string) {
 			n.t.Fatal(err)
 		}
 		defer conn.Close()
-		e, err := quality.NewClient(conn, nil).Curves(n.ctx, model)
+		e, err := history.NewClient(conn, nil).Curves(n.ctx, model)
 		if err != nil {
 			n.t.Fatal(err)
 		}

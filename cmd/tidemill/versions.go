@@ -17,8 +17,8 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/parse"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/numtext"
-	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/judge"
@@ -181,7 +181,7 @@ func listVersions(w io.Writer, all []judge.VersionStatus, u numtext.LossUnit) {
 func baselineCheckValues(evidence []tidemill.Check) map[string]float64 {
 	for _, c := range evidence {
 		_, hasLoss := c.Values["loss"]
-		if _, hasBaseline := c.Values["constant_loss"]; hasLoss && hasBaseline && c.Name != quality.CheckServed {
+		if _, hasBaseline := c.Values["constant_loss"]; hasLoss && hasBaseline && c.Name != history.CheckServed {
 			return c.Values
 		}
 	}

@@ -6,15 +6,15 @@ import (
 	"strconv"
 
 	"github.com/tidemill/tidemill/internal/evalmetrics"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/progress"
-	"github.com/tidemill/tidemill/internal/quality"
 )
 
 // EvaluationFigures returns the charts of an evaluation. A classifier gets ROC, precision-recall and calibration curves. A
 // regression gets a chart of actual against predicted values, a histogram of errors and the coverage of its
 // intervals, and series get their forecasts over time.
-func EvaluationFigures(e *quality.Evaluation) []Figure {
+func EvaluationFigures(e *history.Evaluation) []Figure {
 	d := &e.Diagnostics
 	if len(d.Fit) > 0 {
 		return append(ForecastFigures(e.Label.Column, d.Tracks, d.TrackShare), nonNilFigures(regressionFitFigure(e), errorHistogram(e), intervalCoverage(e.Quantiles))...)
@@ -49,7 +49,7 @@ func addROCAndPRCurve(roc, pr *Figure, c evalmetrics.Curve, name, class string, 
 	pr.Plot.Lines, pr.Key = append(pr.Plot.Lines, precision), append(pr.Key, precision)
 }
 
-func binaryROCAndPRFigures(e *quality.Evaluation) (roc, pr *Figure) {
+func binaryROCAndPRFigures(e *history.Evaluation) (roc, pr *Figure) {
 	if len(e.Curve) == 0 {
 		return nil, nil
 	}
@@ -63,7 +63,7 @@ func binaryROCAndPRFigures(e *quality.Evaluation) (roc, pr *Figure) {
 	return roc, pr
 }
 
-func perClassROCAndPRFigures(e *quality.Evaluation) (roc, pr *Figure) {
+func perClassROCAndPRFigures(e *history.Evaluation) (roc, pr *Figure) {
 	curves := e.Diagnostics.ClassCurves
 	if len(curves) == 0 {
 		return nil, nil
@@ -85,11 +85,11 @@ func perClassROCAndPRFigures(e *quality.Evaluation) (roc, pr *Figure) {
 }
 
 // TrainingCalibrationFigure returns the calibration of the model in training, or nil unless the label is binary.
-func TrainingCalibrationFigure(m *quality.Model) *Figure {
+func TrainingCalibrationFigure(m *history.Model) *Figure {
 	return calibrationFigure(m.Learned.Calibration, positiveRateCaption(m.Label)+", by progressive validation on the newest rows.")
 }
 
-func positiveRateCaption(l quality.Label) string {
+func positiveRateCaption(l history.Label) string {
 	return "How often " + l.Column + " was " + l.Positive
 }
 
@@ -124,7 +124,7 @@ func calibrationFigure(bins []progress.Bin, caption string) *Figure {
 }
 
 // regressionFitFigure returns a chart of a regression's mean label against its mean prediction.
-func regressionFitFigure(e *quality.Evaluation) *Figure {
+func regressionFitFigure(e *history.Evaluation) *Figure {
 	fig := &Figure{ID: "fit", Title: "Actual by predicted " + e.Label.Column, Head: []string{"Mean prediction", "Mean actual value", "Rows"}}
 	line := Line{Name: "groups of rows", Class: served, Dotted: true}
 	low, high := math.Inf(1), math.Inf(-1)
@@ -143,7 +143,7 @@ func regressionFitFigure(e *quality.Evaluation) *Figure {
 	return fig
 }
 
-func errorHistogram(e *quality.Evaluation) *Figure {
+func errorHistogram(e *history.Evaluation) *Figure {
 	bins := e.Diagnostics.Errors
 	if len(bins) == 0 {
 		return nil

@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/evalmetrics"
-	"github.com/tidemill/tidemill/internal/quality"
+	"github.com/tidemill/tidemill/internal/history"
 )
 
 // Each kind of label has its own curves, and degenerate rows still give valid coordinates.
@@ -37,7 +37,7 @@ func TestCurves(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		figures, got := EvaluationFigures(&quality.Evaluation{Result: s.Result(), Curve: s.Curve(), Diagnostics: s.ChartData()}), ""
+		figures, got := EvaluationFigures(&history.Evaluation{Result: s.Result(), Curve: s.Curve(), Diagnostics: s.ChartData()}), ""
 		for _, f := range figures {
 			got += f.ID + " "
 		}

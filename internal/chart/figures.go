@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/progress"
-	"github.com/tidemill/tidemill/internal/quality"
 )
 
 // Figure is a chart with its caption and the table of its values. A Figure without Plot, Bars and Histogram is shown as a list of Rows.
@@ -39,14 +39,14 @@ const (
 )
 
 // QualityFigures returns all charts that a model's history has data for. Times are formatted in zone.
-func QualityFigures(m *quality.Model, zone *time.Location) []Figure {
+func QualityFigures(m *history.Model, zone *time.Location) []Figure {
 	b := newFigureBuilder(m, zone)
 	return nonNilFigures(b.lossFigure(), TrainingCalibrationFigure(m), RecentAlertReasonsFigure(m.Now.Alerts), b.lagFigure(), b.freshnessFigure(), b.driftAlarmList())
 }
 
 // FiguresOverTime returns the charts of loss, lag and freshness, limited to the versions that were created at or after since. It returns nil if
 // there is no such version. The zero time selects the whole history.
-func FiguresOverTime(m *quality.Model, zone *time.Location, since time.Time) []Figure {
+func FiguresOverTime(m *history.Model, zone *time.Location, since time.Time) []Figure {
 	b := newFigureBuilder(m, zone)
 	if !since.IsZero() {
 		first := b.versions.firstVersionSince(since.UnixMilli())
@@ -71,7 +71,7 @@ func nonNilFigures(figures ...*Figure) (out []Figure) {
 
 // figureBuilder makes the charts whose X axis is the number of trained rows.
 type figureBuilder struct {
-	m          *quality.Model
+	m          *history.Model
 	zone       *time.Location
 	regression bool
 	versions   timeline
@@ -79,7 +79,7 @@ type figureBuilder struct {
 	windows    []progress.Window // windows of progressive validation that lie within the time range
 }
 
-func newFigureBuilder(m *quality.Model, zone *time.Location) *figureBuilder {
+func newFigureBuilder(m *history.Model, zone *time.Location) *figureBuilder {
 	b := &figureBuilder{m: m, zone: zone, regression: m.Label.Type == tidemill.Regression, windows: m.Learned.Windows}
 	b.versions, b.restarted = newTimeline(m.Versions)
 	return b

@@ -4,15 +4,15 @@ import (
 	"fmt"
 
 	"github.com/tidemill/tidemill/internal/attribution"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/numtext"
-	"github.com/tidemill/tidemill/internal/quality"
 )
 
 // maxBars is the greatest number of columns in the chart. Its table lists all columns.
 const maxBars = 12
 
 // ImportanceFigure charts the permutation importance of a model's columns. It returns nil if none was measured.
-func ImportanceFigure(i *attribution.Importance, label quality.Label) *Figure {
+func ImportanceFigure(i *attribution.Importance, label history.Label) *Figure {
 	if i == nil || len(i.Columns) == 0 {
 		return nil
 	}

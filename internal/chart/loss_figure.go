@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/progress"
-	"github.com/tidemill/tidemill/internal/quality"
 )
 
 // The served loss is averaged into points of at least minPointRows rows, and into about maxPoints points at most.
@@ -27,7 +27,7 @@ func (b *figureBuilder) displayLoss(loss float64) float64 {
 
 // servedLossLine returns the chart line for the loss of the served predictions. The line ends at the current loss. The
 // second result holds the losses from which each point was drawn.
-func (b *figureBuilder) servedLossLine() (line Line, points []quality.Losses) {
+func (b *figureBuilder) servedLossLine() (line Line, points []history.Losses) {
 	line = Line{Name: "served predictions", Class: served}
 	var total int64
 	for _, s := range b.m.Served {
@@ -35,10 +35,10 @@ func (b *figureBuilder) servedLossLine() (line Line, points []quality.Losses) {
 			total += s.Rows
 		}
 	}
-	add := func(x float64, l quality.Losses) {
+	add := func(x float64, l history.Losses) {
 		line.X, line.Y, points = append(line.X, x), append(line.Y, b.displayLoss(l.Loss)), append(points, l)
 	}
-	var mean quality.Losses
+	var mean history.Losses
 	for _, s := range b.m.Served {
 		x, shown := b.versions.trainedRowsAtTime(s.At / 1000)
 		if !shown || s.Rows == 0 {
@@ -50,7 +50,7 @@ func (b *figureBuilder) servedLossLine() (line Line, points []quality.Losses) {
 		mean.Constant += share * (s.Constant - mean.Constant)
 		if mean.Rows >= max(minPointRows, total/maxPoints) {
 			add(x, mean)
-			mean = quality.Losses{}
+			mean = history.Losses{}
 		}
 	}
 	if now := b.m.Now.Live; now != nil {
@@ -128,7 +128,7 @@ func (b *figureBuilder) lossCaption() string {
 
 // lossHeadline returns a model's loss and its baseline as text, and the name of that loss. It prefers the served loss, then the champion's
 // latest loss, then the progressive loss. Both results are empty if no rows were scored.
-func lossHeadline(m *quality.Model) (name, text string) {
+func lossHeadline(m *history.Model) (name, text string) {
 	b := figureBuilder{regression: m.Label.Type == tidemill.Regression}
 	sentence := func(loss, baseline float64, basis string) string {
 		metric := "log loss"
@@ -165,7 +165,7 @@ func versionName(n int64) string {
 
 // fillLossTable fills the table of the loss chart. It has a row for each point of the served loss or, if there is none, for each window of
 // progressive validation.
-func (b *figureBuilder) fillLossTable(fig *Figure, servedLine Line, points []quality.Losses, training, baseline Line) {
+func (b *figureBuilder) fillLossTable(fig *Figure, servedLine Line, points []history.Losses, training, baseline Line) {
 	trainingAt := func(x float64) string {
 		if len(training.X) == 0 {
 			return "–"
@@ -173,7 +173,7 @@ func (b *figureBuilder) fillLossTable(fig *Figure, servedLine Line, points []qua
 		i, _ := slices.BinarySearch(training.X, x)
 		return Number(training.Y[min(i, len(training.Y)-1)])
 	}
-	head, times := []string{"Rows trained", "Time"}, []func(*quality.Version) int64{creationTime}
+	head, times := []string{"Rows trained", "Time"}, []func(*history.Version) int64{creationTime}
 	if b.versions.hasEventTimes() {
 		head, times = append(head, "Events up to"), append(times, eventTime)
 	}

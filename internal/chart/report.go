@@ -11,14 +11,14 @@ import (
 
 	"github.com/tidemill/tidemill/internal/attribution"
 	"github.com/tidemill/tidemill/internal/evalmetrics"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/progress"
-	"github.com/tidemill/tidemill/internal/quality"
 )
 
 // Report is a self-contained FigureGridHTML page about a model, for readers without access to the cluster.
 type Report struct {
-	Model      *quality.Model
+	Model      *history.Model
 	Serves     string // a sentence that names the serving version
 	Zone       *time.Location
 	Evaluation *Evaluation // nil if no labelled rows were given
@@ -88,7 +88,7 @@ func (r *Report) Figures() (rows, past []Figure) {
 	if e == nil {
 		return nil, append(slices.Clip(r.Forecasts), past...)
 	}
-	rows = EvaluationFigures(&quality.Evaluation{Label: l, Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics})
+	rows = EvaluationFigures(&history.Evaluation{Label: l, Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics})
 	if e.Budgets != nil {
 		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "reasons" })
 	}

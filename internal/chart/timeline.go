@@ -5,20 +5,20 @@ import (
 	"sort"
 	"time"
 
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/numtext"
-	"github.com/tidemill/tidemill/internal/quality"
 )
 
 // A timeline converts between the number of trained rows, the wall-clock time and the event time. It interpolates between its versions,
 // whose Examples and Made never decrease.
-type timeline []quality.Version
+type timeline []history.Version
 
 // newTimeline returns the versions of the model's current training run. The argument must be sorted by version number.
 // The result restarted is true if an earlier run was left out.
 //
 // Imported versions, and versions copied from a competing job, are not part of a run. A run begins where the number of
 // trained rows falls, as it does when a job is submitted again or is warm-started from an earlier snapshot.
-func newTimeline(versions []quality.Version) (t timeline, restarted bool) {
+func newTimeline(versions []history.Version) (t timeline, restarted bool) {
 	for _, v := range versions {
 		if v.Outside || v.Examples == 0 { // older nodes do not set Outside on imports, so also skip versions without examples
 			continue
@@ -33,12 +33,12 @@ func newTimeline(versions []quality.Version) (t timeline, restarted bool) {
 	return t, restarted
 }
 
-func creationTime(v *quality.Version) int64 { return v.Made }
-func eventTime(v *quality.Version) int64    { return v.Watermark }
+func creationTime(v *history.Version) int64 { return v.Made }
+func eventTime(v *history.Version) int64    { return v.Watermark }
 
 // hasEventTimes reports whether all versions have a watermark.
 func (t timeline) hasEventTimes() bool {
-	return len(t) > 0 && !slices.ContainsFunc(t, func(v quality.Version) bool { return v.Watermark == 0 })
+	return len(t) > 0 && !slices.ContainsFunc(t, func(v history.Version) bool { return v.Watermark == 0 })
 }
 
 // firstVersionSince returns the index of the first version that was created at ms or later, or len(t).
@@ -48,7 +48,7 @@ func (t timeline) firstVersionSince(ms int64) int {
 
 // timeAtTrainedRows returns the time at which the given number of rows had been trained. The function timeOf, either creationTime
 // or eventTime, selects the kind of time. ok is false before the first version.
-func (t timeline) timeAtTrainedRows(examples float64, timeOf func(*quality.Version) int64) (ms int64, ok bool) {
+func (t timeline) timeAtTrainedRows(examples float64, timeOf func(*history.Version) int64) (ms int64, ok bool) {
 	if len(t) == 0 {
 		return 0, false
 	}
@@ -86,7 +86,7 @@ func (t timeline) setXAxisTexts(p *Plot, zone *time.Location) {
 		p.Below = func(x float64) []string { return []string{numtext.Count(int64(x))} }
 		return
 	}
-	times := []func(*quality.Version) int64{creationTime}
+	times := []func(*history.Version) int64{creationTime}
 	p.Left = append(p.Left, "time")
 	if t.hasEventTimes() {
 		times, p.Left = append(times, eventTime), append(p.Left, "events")

@@ -6,19 +6,19 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/quality"
+	"github.com/tidemill/tidemill/internal/history"
 )
 
 // Lines run from left to right, and the axis keeps its times, even if versions are not in the order of their trained rows.
 func TestChartsStayInOrder(t *testing.T) {
 	// Each case changes the history of ten versions, of which version n has n × 1,000 rows.
-	outside := func(i int, examples int64) func(*quality.Model) {
-		return func(m *quality.Model) {
+	outside := func(i int, examples int64) func(*history.Model) {
+		return func(m *history.Model) {
 			m.Versions[i].Examples, m.Versions[i].Watermark, m.Versions[i].Outside = examples, 0, true
 		}
 	}
-	restart := func(first int, examples int64) func(*quality.Model) {
-		return func(m *quality.Model) {
+	restart := func(first int, examples int64) func(*history.Model) {
+		return func(m *history.Model) {
 			for i := first; i < len(m.Versions); i++ {
 				m.Versions[i].Examples = examples + 1000*int64(i-first)
 			}
@@ -26,20 +26,20 @@ func TestChartsStayInOrder(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		change    func(*quality.Model)
+		change    func(*history.Model)
 		versions  int // number of versions in the charts
 		restarted bool
 	}{
 		"import last":               {outside(9, 0), 9, false},
 		"import in the middle":      {outside(4, 0), 9, false},
-		"import from an older node": {func(m *quality.Model) { m.Versions[9].Examples, m.Versions[9].Watermark = 0, 0 }, 9, false},
+		"import from an older node": {func(m *history.Model) { m.Versions[9].Examples, m.Versions[9].Watermark = 0, 0 }, 9, false},
 		"rival with more rows":      {outside(4, 1e6), 9, false},
 		"rival with fewer rows":     {outside(8, 500), 9, false},
 		"job submitted again":       {restart(6, 200), 4, true},
 		"warm start from earlier":   {restart(7, 3000), 3, true},
 		"warm start without rows":   {restart(7, 7000), 10, false},
-		"rewind":                    {func(m *quality.Model) { m.Now.Examples = 40 }, 10, false},
-		"clock set back":            {func(m *quality.Model) { m.Versions[5].Made -= 200_000 }, 10, false},
+		"rewind":                    {func(m *history.Model) { m.Now.Examples = 40 }, 10, false},
+		"clock set back":            {func(m *history.Model) { m.Versions[5].Made -= 200_000 }, 10, false},
 	} {
 		m := model(10)
 		c.change(m)

@@ -1,7 +1,7 @@
 package node
 
 import (
-	"github.com/tidemill/tidemill/internal/quality"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/rights"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/jobs"
@@ -151,12 +151,12 @@ var callTable = map[string]callEntry{
 	verbKey + jobs.VerbSpec:            {effect: readOnly, need: requireJobRight(rights.View)},
 	verbKey + jobs.VerbEvents:          {effect: readOnly, need: requireJobRight(rights.View)},
 	verbKey + jobs.VerbSavepoints:      {effect: readOnly, need: requireJobRight(rights.View)},
-	verbKey + quality.VerbLearned:      {effect: readOnly, need: requireJobRight(rights.View)},
+	verbKey + history.VerbLearned:      {effect: readOnly, need: requireJobRight(rights.View)},
 	verbKey + judge.VerbVersions:       {effect: readOnly, need: requireModelArgRight(rights.View)},
 	verbKey + judge.VerbExplain:        {effect: readOnly, need: requireModelArgRight(rights.View)},
 	verbKey + judge.VerbRivals:         {effect: readOnly, need: requireModelArgRight(rights.View)},
-	verbKey + quality.VerbJudged:       {effect: readOnly, need: requireModelArgRight(rights.View)},
-	verbKey + quality.VerbMatters:      {effect: readOnly, need: requireModelArgRight(rights.View)},
+	verbKey + history.VerbJudged:       {effect: readOnly, need: requireModelArgRight(rights.View)},
+	verbKey + history.VerbMatters:      {effect: readOnly, need: requireModelArgRight(rights.View)},
 
 	routeKey + appendRoute: {effect: appends, verb: "produce", roles: admins}, // mayAppend authorizes this route
 

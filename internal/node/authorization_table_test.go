@@ -29,7 +29,7 @@ import (
 
 // verbs returns the values of all Verb… constants in the packages that execute commands.
 func verbs(t *testing.T) (all []string) {
-	for _, dir := range []string{"../../jobs", "../../judge", "../quality"} {
+	for _, dir := range []string{"../../jobs", "../../judge", "../history"} {
 		files, err := filepath.Glob(dir + "/*.go")
 		if err != nil || len(files) == 0 {
 			t.Fatalf("no sources in %s: %v", dir, err)

@@ -29,11 +29,11 @@ import (
 	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/cluster"
 	"github.com/tidemill/tidemill/internal/diskspace"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/lease/natskv"
 	"github.com/tidemill/tidemill/internal/logthrottle"
 	"github.com/tidemill/tidemill/internal/patherr"
-	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
@@ -408,7 +408,7 @@ func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener
 	link.Register(srv, trainerProxy{n}, trainerProxy{n})
 	judge.Register(srv, judgeProxy{n})
 	api.Register(srv, api.Server{Lead: n.leaderJobService, Own: n.Jobs})
-	quality.Register(srv, qualityServiceProxy{n})
+	history.Register(srv, qualityServiceProxy{n})
 	topics.Register(srv, n.streamForCallers())
 	g.Go(func() error { return rpc.Serve(ctx, srv, lis, 2*time.Second) })
 	return nil

@@ -19,7 +19,7 @@ HERE = Path(__file__).resolve().parent.parent
 SOURCES = {
     "trainer": HERE.parent / "trainer" / "trainerpb" / "trainer.proto",
     "topics": HERE.parent / "internal" / "topics" / "topicspb" / "topics.proto",
-    "history": HERE.parent / "internal" / "quality" / "historypb" / "history.proto",
+    "history": HERE.parent / "internal" / "history" / "historypb" / "history.proto",
     "inference": HERE.parent / "serving" / "servingpb" / "inference.proto",
     "status": HERE / "proto" / "status.proto",
 }

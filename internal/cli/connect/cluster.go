@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/quality"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/jobs/api"
 	"github.com/tidemill/tidemill/judge"
@@ -22,7 +22,7 @@ type Cluster struct {
 	cmd     link.Commander
 	Jobs    *api.Client     // client of the job service; use it through CallWithRetry or CallJobService
 	Judge   judge.Service   // client of the judge; use it through CallJudgeService
-	History quality.Service // client of the history service; use it through CallWithRetry or CallJobService
+	History history.Service // client of the history service; use it through CallWithRetry or CallJobService
 }
 
 // Connect returns a connection to the target's node. The caller closes it.
@@ -36,7 +36,7 @@ func (p *Target) Connect() (*Cluster, error) {
 		return nil, err
 	}
 	cmd := link.NewCommander(conn)
-	return &Cluster{conn, addr, cmd, api.NewClient(conn, UserName()), judge.NewClient(conn), quality.NewClient(conn, cmd)}, nil
+	return &Cluster{conn, addr, cmd, api.NewClient(conn, UserName()), judge.NewClient(conn), history.NewClient(conn, cmd)}, nil
 }
 
 // Close closes the connection.

@@ -14,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/parse"
 	"github.com/tidemill/tidemill/internal/cli/predict"
 	"github.com/tidemill/tidemill/internal/evaluator"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/progress"
-	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -23,7 +23,7 @@ import (
 type Report struct {
 	Model      string                `json:"model"`
 	Serves     string                `json:"serves"`
-	History    *quality.Model        `json:"history"`
+	History    *history.Model        `json:"history"`
 	Evaluation *evaluator.Evaluation `json:"evaluation,omitempty"`
 	Figures    []chart.Figure        `json:"figures"`        // data of the page's charts
 	HTML       string                `json:"html,omitempty"` // path of the written page; set by the caller
@@ -64,12 +64,12 @@ func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options
 }
 
 // modelQualityOverTime returns a model's history, and a sentence that names its champion.
-func modelQualityOverTime(ctx context.Context, c *connect.Cluster, model string) (*quality.Model, string, error) {
-	judged, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (*quality.Judged, error) { return c.History.Judged(ctx, model, 0, 0) })
+func modelQualityOverTime(ctx context.Context, c *connect.Cluster, model string) (*history.Model, string, error) {
+	judged, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (*history.Judged, error) { return c.History.Judged(ctx, model, 0, 0) })
 	if err != nil {
 		return nil, "", err
 	}
-	m := &quality.Model{Judged: *judged, Now: quality.Now{At: time.Now().UnixMilli()}}
+	m := &history.Model{Judged: *judged, Now: history.Now{At: time.Now().UnixMilli()}}
 	var list []jobs.Status
 	if err := c.Command(ctx, "", jobs.VerbJobs, nil, &list); err != nil {
 		return nil, "", err
@@ -88,7 +88,7 @@ func modelQualityOverTime(ctx context.Context, c *connect.Cluster, model string)
 		}
 		m.Now = jobs.Now(j)
 		m.Learned, err = connect.CallWithRetry(ctx, c, func(ctx context.Context) (progress.Curve, error) {
-			return quality.FetchLearningCurve(ctx, c.History, j.Job)
+			return history.FetchLearningCurve(ctx, c.History, j.Job)
 		})
 		return m, serves, err
 	}

@@ -13,8 +13,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/chart"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/numtext"
-	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -111,7 +111,7 @@ func (p *Page) serveEvaluationCurves(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
-	e, err := p.evaluations.forModel(model).get("", evaluationTTL, func() (*quality.Evaluation, error) {
+	e, err := p.evaluations.forModel(model).get("", evaluationTTL, func() (*history.Evaluation, error) {
 		p.evaluating.Lock()
 		defer p.evaluating.Unlock()
 		ctx, cancel := detachContext(r.Context(), evaluationTimeout)
@@ -154,7 +154,7 @@ func (p *Page) serveImportance(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, err)
 		return
 	}
-	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (*quality.Matters, error) {
+	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (*history.Matters, error) {
 		ctx, cancel := detachContext(r.Context(), fetchTimeout)
 		defer cancel()
 		return p.cfg.History.Matters(ctx, model)
@@ -203,7 +203,7 @@ func writeFigures(w http.ResponseWriter, r *http.Request, note string, figures [
 }
 
 // qualityCharts returns a model's history. The previous result is kept, so that only newer entries are fetched.
-func (p *Page) qualityCharts(ctx context.Context, model string) (*quality.Model, error) {
+func (p *Page) qualityCharts(ctx context.Context, model string) (*history.Model, error) {
 	if err := snapshot.CheckName("model", model); err != nil {
 		return nil, err
 	}
@@ -216,8 +216,8 @@ func (p *Page) qualityCharts(ctx context.Context, model string) (*quality.Model,
 		job = &all[i]
 	}
 	c := p.histories.forModel(model)
-	return c.get("", historyTTL, func() (*quality.Model, error) {
-		var known *quality.Judged
+	return c.get("", historyTTL, func() (*history.Model, error) {
+		var known *history.Judged
 		if c.value != nil {
 			known = &c.value.Judged
 		}
@@ -227,18 +227,18 @@ func (p *Page) qualityCharts(ctx context.Context, model string) (*quality.Model,
 
 // fetchQualityChartData fetches the entries of a model's history that are newer than those in the argument known, and adds the
 // job's current state. Both job and known may be nil.
-func fetchQualityChartData(ctx context.Context, c quality.Service, model string, job *jobs.Status, known *quality.Judged) (*quality.Model, error) {
+func fetchQualityChartData(ctx context.Context, c history.Service, model string, job *jobs.Status, known *history.Judged) (*history.Model, error) {
 	ctx, cancel := detachContext(ctx, fetchTimeout)
 	defer cancel()
-	judged, err := quality.FetchGateRecords(ctx, c, model, known)
+	judged, err := history.FetchGateRecords(ctx, c, model, known)
 	if err != nil {
 		return nil, err
 	}
-	m := &quality.Model{Judged: *judged, Now: quality.Now{At: time.Now().UnixMilli()}}
+	m := &history.Model{Judged: *judged, Now: history.Now{At: time.Now().UnixMilli()}}
 	if job == nil {
 		return m, nil
 	}
 	m.Now = jobs.Now(job)
-	m.Learned, err = quality.FetchLearningCurve(ctx, c, job.Job)
+	m.Learned, err = history.FetchLearningCurve(ctx, c, job.Job)
 	return m, err
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/evalmetrics"
-	"github.com/tidemill/tidemill/internal/quality"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
@@ -19,7 +19,7 @@ import (
 func TestTimeRange(t *testing.T) {
 	c := newCluster()
 	ago := func(d time.Duration) int64 { return time.Now().Add(-d).UnixMilli() }
-	c.judged.Versions = []quality.Version{{Number: 3, Examples: 333, Made: ago(5 * time.Hour)}, {Number: 4, Examples: 777, Made: ago(30 * time.Minute)}}
+	c.judged.Versions = []history.Version{{Number: 3, Examples: 333, Made: ago(5 * time.Hour)}, {Number: 4, Examples: 777, Made: ago(30 * time.Minute)}}
 	p := New(Config{Command: c, History: c})
 	for timeRange, want := range map[string][2]bool{"all": {true, true}, "6h": {true, true}, "1h": {false, true}, "5m": {false, false}} {
 		code, body := get(t, p, "/page/charts/clicks?range="+timeRange, nil)
@@ -49,7 +49,7 @@ func TestCurvesAreComputedOnRequest(t *testing.T) {
 			t.Errorf("without rows: %d %s", code, body)
 		}
 		half := 0.5
-		c.evaluation = &quality.Evaluation{Version: 3, Result: evalmetrics.Result{Rows: 1200, PositiveRate: &half}, Curve: evalmetrics.Curve{{Recall: 1}}}
+		c.evaluation = &history.Evaluation{Version: 3, Result: evalmetrics.Result{Rows: 1200, PositiveRate: &half}, Curve: evalmetrics.Curve{{Recall: 1}}}
 		retry.Sleep(t.Context(), 2*errorTTL)
 		for range 3 {
 			if _, body := get(t, p, "/page/curves/clicks", nil); !strings.Contains(body, "Version 3 on 1,200 rows") || !strings.Contains(body, "ROC curve") {

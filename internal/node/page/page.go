@@ -15,7 +15,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/chart"
 	"github.com/tidemill/tidemill/internal/diskspace"
-	"github.com/tidemill/tidemill/internal/quality"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
@@ -30,7 +30,7 @@ type Config struct {
 	// Command sends commands to the leading trainer.
 	Command link.Commander
 	// History provides the data of the charts, and the jobs and versions that compete to serve each model.
-	History quality.Service
+	History history.Service
 	// Serving is this node's prediction server, or nil if the node does not serve.
 	Serving *serving.Server
 	// Judging returns the status that a model's judge has published, or nil if the model is not being judged.
@@ -74,9 +74,9 @@ type Page struct {
 	contenders  cache[[]wire.Contender]
 	topics      cache[[]diskspace.TopicUsage]
 	versions    modelCaches[[]judge.VersionStatus]
-	histories   modelCaches[*quality.Model]
-	evaluations modelCaches[*quality.Evaluation]
-	importance  modelCaches[*quality.Matters]
+	histories   modelCaches[*history.Model]
+	evaluations modelCaches[*history.Evaluation]
+	importance  modelCaches[*history.Matters]
 
 	evaluating sync.Mutex // allows one evaluation at a time, because each loads a version in the judge
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/attribution"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/progress"
-	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
@@ -30,9 +30,9 @@ type cluster struct {
 	members    []wire.Session
 	versions   []judge.VersionStatus
 	contenders []wire.Contender
-	judged     quality.Judged
+	judged     history.Judged
 	err        error
-	evaluation *quality.Evaluation // evaluation to return; nil simulates a topic with too few rows
+	evaluation *history.Evaluation // evaluation to return; nil simulates a topic with too few rows
 	calls      map[string]int
 }
 
@@ -53,27 +53,27 @@ func (c *cluster) Command(_ context.Context, _, verb string, args map[string]str
 }
 
 func (c *cluster) Rivals(_ context.Context, model string) ([]wire.Contender, error) {
-	c.calls[quality.VerbRivals+model]++
+	c.calls[history.VerbRivals+model]++
 	return c.contenders, c.err
 }
 
-func (c *cluster) Judged(_ context.Context, model string, _, _ int64) (*quality.Judged, error) {
-	c.calls[quality.VerbJudged+model]++
+func (c *cluster) Judged(_ context.Context, model string, _, _ int64) (*history.Judged, error) {
+	c.calls[history.VerbJudged+model]++
 	judged := c.judged
 	return &judged, c.err
 }
 
 func (c *cluster) Learned(context.Context, string) (progress.Curve, error) {
-	c.calls[quality.VerbLearned]++
+	c.calls[history.VerbLearned]++
 	return progress.Curve{Windows: []progress.Window{{Until: 900, Loss: 0.31, Constant: 0.62}}}, c.err
 }
 
-func (c *cluster) Matters(_ context.Context, model string) (*quality.Matters, error) {
-	c.calls[quality.VerbMatters+model]++
-	return &quality.Matters{Version: 3, Importance: &attribution.Importance{Loss: "log_loss", Value: 0.4, Rows: 900, Columns: []attribution.Column{{Name: "city", Importance: 0.25}}}}, c.err
+func (c *cluster) Matters(_ context.Context, model string) (*history.Matters, error) {
+	c.calls[history.VerbMatters+model]++
+	return &history.Matters{Version: 3, Importance: &attribution.Importance{Loss: "log_loss", Value: 0.4, Rows: 900, Columns: []attribution.Column{{Name: "city", Importance: 0.25}}}}, c.err
 }
 
-func (c *cluster) Curves(_ context.Context, model string) (*quality.Evaluation, error) {
+func (c *cluster) Curves(_ context.Context, model string) (*history.Evaluation, error) {
 	c.calls["curves"+model]++
 	if c.err == nil && c.evaluation == nil {
 		return nil, tidemill.ErrNotFound
@@ -275,7 +275,7 @@ func TestCatchUpTime(t *testing.T) {
 func TestCharts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // use a fake clock, because cache entries expire with time
 		c := newCluster()
-		c.judged = quality.Judged{Model: "clicks", Versions: []quality.Version{{Number: 4, Examples: 800, Made: 1e12}}}
+		c.judged = history.Judged{Model: "clicks", Versions: []history.Version{{Number: 4, Examples: 800, Made: 1e12}}}
 		p := New(Config{Command: c, History: c})
 		for _, query := range []string{"", "?width=343&offset=60", "?width=-5&offset=99999999", "?width=x"} {
 			code, body := get(t, p, "/page/charts/clicks"+query, nil)
@@ -283,7 +283,7 @@ func TestCharts(t *testing.T) {
 				t.Errorf("%q: %d %.500s", query, code, body)
 			}
 		}
-		if n := c.calls[quality.VerbJudged+"clicks"]; n != 1 {
+		if n := c.calls[history.VerbJudged+"clicks"]; n != 1 {
 			t.Errorf("the judge was asked %d times", n)
 		}
 		for range 3 {
@@ -291,7 +291,7 @@ func TestCharts(t *testing.T) {
 				t.Errorf("importance: %d %.300s", code, body)
 			}
 		}
-		if n := c.calls[quality.VerbMatters+"clicks"]; n != 1 {
+		if n := c.calls[history.VerbMatters+"clicks"]; n != 1 {
 			t.Errorf("importance was measured %d times", n)
 		}
 		if code, _ := get(t, p, "/page/charts/..%2Fx", nil); code != http.StatusServiceUnavailable {

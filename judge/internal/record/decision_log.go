@@ -12,9 +12,9 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -127,7 +127,7 @@ func withServedLoss(rule gate.Rule, evidence []tidemill.Check) []tidemill.Check 
 	served := gate.Served(rule)
 	u := numtext.LossUnit{Regression: served != nil && served.Regression}
 	return append(slices.Clip(evidence), tidemill.Check{
-		Name: quality.CheckServed, Status: gate.Passed,
+		Name: history.CheckServed, Status: gate.Passed,
 		Detail: fmt.Sprintf("since the previous decision, the %s of served predictions was %.4g over %d rows; the constant baseline had %.4g", u.Mean(), u.ConvertLoss(l.Loss), l.Rows, u.ConvertLoss(l.Constant)),
 		Values: map[string]float64{"version": float64(l.Version), "rows": float64(l.Rows), "loss": l.Loss, "constant_loss": l.Constant},
 	})

@@ -7,8 +7,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/e2e"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/trainer/link"
 )
@@ -41,12 +41,12 @@ func TestHistoryCallsEqualTheirVerbs(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = conn.Close() })
-		c := quality.NewClient(conn, nil) // without a Commander, the client cannot fall back to untyped commands
+		c := history.NewClient(conn, nil) // without a Commander, the client cannot fall back to untyped commands
 		for verb, typed := range map[string]func() string{
-			quality.VerbJudged:  func() string { return encode(c.Judged(s.Ctx, model, 0, 0)) },
-			quality.VerbLearned: func() string { return encode(c.Learned(s.Ctx, model)) },
-			quality.VerbMatters: func() string { return encode(c.Matters(s.Ctx, model)) },
-			quality.VerbRivals:  func() string { return encode(c.Rivals(s.Ctx, model)) },
+			history.VerbJudged:  func() string { return encode(c.Judged(s.Ctx, model, 0, 0)) },
+			history.VerbLearned: func() string { return encode(c.Learned(s.Ctx, model)) },
+			history.VerbMatters: func() string { return encode(c.Matters(s.Ctx, model)) },
+			history.VerbRivals:  func() string { return encode(c.Rivals(s.Ctx, model)) },
 		} {
 			untyped := func() string {
 				data, err := link.NewCommander(conn).Command(s.Ctx, model, verb, map[string]string{"model": model})

@@ -2760,7 +2760,7 @@ const file_history_proto_rawDesc = "" +
 	"\aLearned\x12\x1f.tidemill.history.v1.JobRequest\x1a\".tidemill.history.v1.LearningCurve\x12M\n" +
 	"\aMatters\x12!.tidemill.history.v1.ModelRequest\x1a\x1f.tidemill.history.v1.Importance\x12L\n" +
 	"\x06Curves\x12!.tidemill.history.v1.ModelRequest\x1a\x1f.tidemill.history.v1.Evaluation\x12O\n" +
-	"\x06Rivals\x12!.tidemill.history.v1.ModelRequest\x1a\".tidemill.history.v1.ContenderListB9Z7github.com/tidemill/tidemill/internal/quality/historypbb\x06proto3"
+	"\x06Rivals\x12!.tidemill.history.v1.ModelRequest\x1a\".tidemill.history.v1.ContenderListB9Z7github.com/tidemill/tidemill/internal/history/historypbb\x06proto3"
 
 var (
 	file_history_proto_rawDescOnce sync.Once

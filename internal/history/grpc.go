@@ -1,13 +1,13 @@
-package quality
+package history
 
 import (
 	"context"
 
 	"google.golang.org/grpc"
 
+	"github.com/tidemill/tidemill/internal/history/historypb"
 	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/protomap"
-	"github.com/tidemill/tidemill/internal/quality/historypb"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/wire"
 )

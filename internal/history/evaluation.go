@@ -1,4 +1,4 @@
-package quality
+package history
 
 import "github.com/tidemill/tidemill/internal/evalmetrics"
 

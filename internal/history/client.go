@@ -1,4 +1,4 @@
-package quality
+package history
 
 import (
 	"context"
@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/history/historypb"
 	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/protomap"
-	"github.com/tidemill/tidemill/internal/quality/historypb"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/wire"
 )
