@@ -164,8 +164,8 @@ func IsCutBetween(from, cut, to tidemill.Cut) bool {
 	return true
 }
 
-// Merge returns a delta that combines d with next, which must follow d.
-func (d *Delta) Merge(next *Delta) (*Delta, error) {
+// Then returns a delta that combines d with next, which must follow d.
+func (d *Delta) Then(next *Delta) (*Delta, error) {
 	if !next.Follows(d.Generation, d.Cut) || len(next.Tables) != len(d.Tables) {
 		return nil, fmt.Errorf("delta: the changes from %v to %v do not continue cut %v: %w", next.From, next.Cut, d.Cut, tidemill.ErrConflict)
 	}

@@ -65,7 +65,7 @@ func TestThen(t *testing.T) {
 		}
 		for len(all) > 1 {
 			i := r.IntN(len(all) - 1)
-			both, err := all[i].Merge(all[i+1])
+			both, err := all[i].Then(all[i+1])
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -8,7 +8,7 @@ package kernel
 // as in TN.
 func (g *Gemm) AddProductTransAToColumns(c []float32, ldc int, a, b []float32, m, n, k int) {
 	if m < 0 || n < 0 || k < 0 || ldc < n || m > 0 && len(c) < (m-1)*ldc+n || len(a) != k*m || len(b) != k*n {
-		panic("kernel: ColumnsTN: slice lengths do not match the shapes")
+		panic("kernel: AddProductTransAToColumns: slice lengths do not match the shapes")
 	}
 	if !g.usesGoLoops(m, n, k) {
 		g.columnsTN(c, ldc, a, b, m, n, k)

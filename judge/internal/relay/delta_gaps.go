@@ -94,7 +94,7 @@ func (r *Relay) alignDeltasWithBase(ctx context.Context, d *delta.Delta) error {
 	for _, c := range changes {
 		bridge.Tables = append(bridge.Tables, delta.Table{Dim: c.Dim, IDs: c.IDs, Weights: c.Values, Gone: c.Gone})
 	}
-	joined, err := bridge.Merge(pieces[at].Delta)
+	joined, err := bridge.Then(pieces[at].Delta)
 	if err != nil {
 		return r.setGap(err)
 	}

@@ -204,7 +204,7 @@ func (r *Relay) merge() {
 		if a.over != b.over || (a.last > r.passed) != (b.last > r.passed) || a.Rows() > 2*b.Rows() {
 			return
 		}
-		both, err := a.Merge(b.Delta)
+		both, err := a.Then(b.Delta)
 		if err != nil {
 			return
 		}
