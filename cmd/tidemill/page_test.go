@@ -73,6 +73,7 @@ func testPage(t *testing.T, n *liveNode, model string) {
 		Keyboard struct{ First, Kept, Result, Version string }
 		Reader   struct {
 			Headings []string
+			Versions []string // the row headings of the table of versions
 			Unnamed  int
 			Region   string
 		}
@@ -91,7 +92,7 @@ func testPage(t *testing.T, n *liveNode, model string) {
 	if k.Kept != "typed" || !strings.Contains(k.Result, "answered by version") || !strings.Contains(k.Version, ", serving") {
 		t.Errorf("by keyboard: %+v", k)
 	}
-	if saw.Reader.Unnamed > 0 || len(saw.Reader.Headings) < 4 || saw.Reader.Region != model {
+	if saw.Reader.Unnamed > 0 || len(saw.Reader.Headings) < 3 || len(saw.Reader.Versions) == 0 || saw.Reader.Region != model {
 		t.Errorf("for a screen reader: %+v", saw.Reader)
 	}
 	for name, c := range map[string]float64{"light": saw.Contrast.Light.Ratio, "dark": saw.Contrast.Dark.Ratio} {

@@ -61,6 +61,7 @@ print({ keyboard: { first, kept, result: await page.innerText(".result"), versio
 print({
   reader: {
     headings: await page.getByRole("heading").allInnerTexts(),
+    versions: await page.locator(".decisions").getByRole("rowheader").allInnerTexts(),
     unnamed: await page.evaluate(() => [...document.querySelectorAll("input, select")].filter((i) => !i.labels[0]?.textContent && !i.ariaLabel).length),
     region: await page.textContent("#" + (await page.getAttribute("article", "aria-labelledby"))),
   },
